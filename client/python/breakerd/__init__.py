@@ -22,9 +22,10 @@ Applications use `client`, `service`, `permit` and `best_of`, and their tests `t
 between nested guards, `page` counts calls decided by the page, `backlog` keeps the outcomes of unguarded calls,
 `session` holds the connection, and `wire` encodes its messages. `fallback` and `cache` follow the policy's fallback,
 `retries` advises a retry library, `states` and `events` serve listeners, and `local` decides without an agent.
-`admission` gets a call its worker from a `pool` by the rule in `reserve`, and `accounts` reports that. `sizes` finds the
-pool with `servers`, `gunicorn` and `loops`. With the option `wait`, the handle in `waiting` makes each call a `waiter`,
-which repeats its `attempt` in one of the `queues`, and sleeps with `alarms`.
+`admission` gets a call its worker from a `pool` by the rule in `reserve`, and `accounts` reports that. `origins` and
+`scope_counts` group the calls by request. `sizes` finds the pool with `servers`, `gunicorn` and `loops`. With the option
+`wait`, the handle in `waiting` makes each call a `waiter`, which repeats its `attempt` in one of the `queues`, and sleeps
+with `alarms`.
 `request_block` and `middleware` open the scope that records a request's `progress`. `earned` allows retries that help.
 """
 

@@ -16,6 +16,7 @@ from .instances import Instances
 from .page import PagePermit
 from .permit import Permit
 from .pool import Account, Worker, lock
+from .progress import current_request
 from .rejected import Rejected
 from .reserve import ALLOW, PATIENCE_MIN, REJECT
 from .wire import ENFORCE, OFF
@@ -110,7 +111,7 @@ class Admission:
                 self._send_within_limit(worker)
             # An agent of 0.2.0 would take a nested call for another request.
             is_counted = is_shared and (self._accounts.has_details or not (is_nested or self._accounts.is_agent_old))
-            origin = (worker.number, worker.depth) if is_counted else (0, 0)
+            origin = (worker.request_number(), worker.depth) if is_counted else (0, 0)
             if undecided := (yield from self._ask(origin, is_counted and not may_be_local, may_wait)):
                 if is_left_to_agent and undecided.retry_after is None:
                     worker.give_back()
@@ -165,7 +166,7 @@ class Admission:
                 worker._take_connection()
                 return None
             if admission != REJECT:
-                share.wait(worker, wake)
+                worker.wait_for_connection(share, wake)
                 return admission
             worker.release()
         raise self._pool_full(share.fullness())
@@ -194,7 +195,7 @@ class Admission:
             if admission != REJECT:
                 worker.wait(wake)
                 return admission
-            held = pool.held + pool.queued
+            held = pool.holding_requests + pool.queued
             worker.release()
         raise self._pool_full(f"{held} of {pool.workers} workers")
 
@@ -264,6 +265,8 @@ def _worker_for(client: Owner, account: Account, request: origins.Request | None
     worker = Worker(account)
     if request:
         worker.serve(request, functools.partial(_note_ended, client))
+    elif scope := current_request():
+        worker.join(scope)
     return worker
 
 

@@ -62,7 +62,7 @@ class Attempt(Admission):
                 worker.take()
                 worker.account.pool.hand_over()
                 return
-            held = worker.account.pool.held
+            held = worker.account.pool.holding_requests
         raise self._refusal(f"{held} of {worker.account.pool.workers} workers", admission)
 
     def _connect(

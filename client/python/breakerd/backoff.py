@@ -44,7 +44,7 @@ def _has_room(worker: Worker) -> bool:
     """Applies the usual share to this process. All sleeping threads count, so that several services cannot fill it."""
     pool = worker.account.pool
     pool.reclaim()
-    usage = worker.account.usage(worker.request)
+    usage = worker.usage()
     return usage._replace(total=usage.total + pool.queued, own=usage.own + pool.queued).has_room()
 
 

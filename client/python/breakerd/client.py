@@ -96,7 +96,8 @@ class Client:
 
     `local_breaker` decides calls while no agent answers. It is True for the defaults, or a `LocalBreaker`.
 
-    `workers` is the smallest pool that the requests of the whole application share, such as 32 threads. It
+    `workers` is the number of requests that the program serves at once, such as its threads. The parallel calls of one
+    `breakerd.request()` hold one worker. A connection pool belongs in the option `pool` of `service` instead. `workers`
     defaults to `BREAKERD_WORKERS`, or else to the server's processes times their threads. With several processes, calls
     ask the agent unless the service answers in time, and their process uses under half of its part. With autoscaling it is
     the maximum. It follows gunicorn's `TTIN` and `TTOU`, but not `pool_grow` in Celery's prefork. In an event loop, only

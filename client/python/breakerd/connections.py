@@ -6,9 +6,9 @@ Each call holds one, whichever request or pool of workers it belongs to. All met
 from __future__ import annotations
 
 import weakref
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from time import monotonic_ns
-from typing import Protocol
+from typing import Any, Protocol
 
 from .reserve import ALLOW, REJECT, Reserve, Usage
 from .service_pool import PooledName, ServicePool
@@ -17,6 +17,7 @@ from .service_pool import PooledName, ServicePool
 class Claimant(Protocol):
     """The part of `Worker` that the queue needs."""
 
+    def rest_of_request(self, calls: Iterable[Any]) -> Iterable[Claimant]: ...
     def _admit_to(self, share: ConnectionShare) -> int: ...
     def _take_connection(self) -> None: ...
 
@@ -37,13 +38,11 @@ class Connections:
     def hand_over(self) -> None:
         """Admits the waiting calls that now have room. The first one to be rejected is woken, and its end wakes the next."""
         for share, calls in tuple(self.waiting.items()):
-            admission = ALLOW
-            while admission == ALLOW and (first := next(iter(calls.items()), None)):
-                call, wake = first
-                if (admission := call._admit_to(share)) == ALLOW:
-                    call._take_connection()
-                if admission in (ALLOW, REJECT):
-                    wake()
+            while (first := next(iter(calls), None)) and share.offer(first):
+                # A request that has got a connection does not wait behind others.
+                for call in first.rest_of_request(calls):
+                    if not share.offer(call):
+                        break
 
 
 class ConnectionShare:
@@ -59,12 +58,20 @@ class ConnectionShare:
         self.held += change
         self.pool.held += change
 
-    def admit(self, call: Claimant, workers: Usage, reserve: Reserve) -> int:
+    def admit(self, workers: Usage, reserve: Reserve) -> int:
         """Applies the rule."""
-        pool = self.pool
-        waiting = sum(map(len, tuple(pool.waiting.values()))) - (call in pool.waiting.get(self, ()))
-        usage = Usage(workers.workers, workers.total - workers.own + pool.held, pool.held, self.held, waiting, waiting)
-        return pool.rule.admit(self.name, monotonic_ns(), usage, reserve)
+        return self.pool.rule.admit(self.name, monotonic_ns(), (self.pool.held, self.held), workers, reserve)
+
+    def offer(self, call: Claimant) -> bool:
+        """Decides a waiting call, and wakes it unless it must wait on. Returns whether it has got a connection."""
+        wake = self.pool.waiting.get(self, {}).get(call)
+        if wake is None:
+            return False
+        if (admission := call._admit_to(self)) == ALLOW:
+            call._take_connection()
+        if admission in (ALLOW, REJECT):
+            wake()
+        return admission == ALLOW
 
     def wait(self, call: Claimant, wake: Callable[[], None]) -> None:
         """Adds a call to the queue, or keeps its place."""

@@ -26,7 +26,7 @@ class LocalCalls:
             return False
         if pool.held >= pool.half:
             pool.reclaim()
-        return account.usage(request).total < pool.half
+        return pool.held - (request is not None and pool in request.counts) < pool.half
 
     def add(self, worker: Worker) -> None:
         """Notes that it has."""

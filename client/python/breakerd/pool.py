@@ -3,6 +3,8 @@
 A lock would double the cost of a call. So while a pool is at most half full, a success leaves its `Worker` counted, on a stack
 from which the service's next call pops it. Those idle workers are reclaimed before they could affect a decision.
 
+The rule counts requests: those that the server announces in `origins`, or else the scopes in `scope_counts`.
+
 The agent counts a shared pool by its permits. A process that uses under half of its part makes *local* calls instead, which
 have no permit, and reports only their number. It may do so for a second after a call with a permit has ended in time. So the
 agent keeps learning the latency, and decides every call once the service is slow.
@@ -15,34 +17,35 @@ import sys
 import threading
 import weakref
 from collections import deque
-from collections.abc import Callable
+from collections.abc import Callable, Container, Iterable
 from contextlib import suppress
 from time import monotonic_ns
 
 from . import forks, origins
 from .connections import ConnectionShare
 from .origins import Request, numbers
-from .progress import RequestScope, current_request
+from .progress import RequestScope
 from .reserve import ALLOW, FIRST_SAMPLES, SAMPLE_EVERY, Endpoint, Reserve, Usage
 from .results import CANCELLED, IGNORED, SUCCESS
+from .scope_counts import Level, ScopeCounts
 from .servers import TASKS, UNKNOWN
-from .sizes import Size
+from .sizes import SERVER, Size
 from .slots import HeldSlot, Ticket
-from .waiting_requests import WaitingRequests
 
 
-class Pool:
+class Pool(Level):
     """The workers of one size and source, for all clients of the process. Its methods need `lock`."""
 
     def __init__(self, size: Size) -> None:
+        super().__init__()
         self.size = size
         # The agent applies the rule to a shared pool. Without one, each process protects its own threads.
         self.workers = min(size.threads, size.workers) if size.group else size.workers
         self.counts_requests = size.kind != UNKNOWN and size.workers > 1 and origins.is_tracked
+        self.counts_scopes = size.source >= SERVER and size.workers > 1 and not self.counts_requests
         self.half = self.workers // 2 if self.workers > 1 else sys.maxsize  # Less `queued`.
         if size.group:
             self.half = max(math.ceil(size.part / 2) - 1, 0)
-        self.held = 0
         self.queued = 0  # The workers whose calls wait for a permit.
         self.waiting: dict[Worker, Callable[[], None]] = {}  # In order, each with the function that wakes its caller.
         self.reusing: weakref.WeakSet[Account] = weakref.WeakSet()
@@ -58,6 +61,9 @@ class Pool:
         without_room = set()
         for worker in tuple(self.waiting):
             alike = (worker.account, worker.request)
+            # The rest of a request may have been admitted with an earlier call.
+            if worker not in self.waiting:
+                continue
             if alike in without_room or worker.awaits_agent() or worker.admit() != ALLOW:
                 without_room.add(alike)
             elif wake := self.waiting.get(worker):
@@ -65,38 +71,32 @@ class Pool:
                 wake()
 
 
-class ServiceUse:
+class ServiceUse(Level):
     """One client's calls to all names of a service in one pool."""
 
     def __init__(self, size: Size, reserve: Reserve | None) -> None:
+        super().__init__()
         self.pool = _pools.setdefault(size, Pool(size))
         self.reserve = reserve or Reserve(is_task_queue=size.kind == TASKS)
         self.learned_by_agent: tuple[int, ...] = (0, 0, 0)
-        self.held = self.waiting = self.queued = 0
-        self.requests = WaitingRequests()
+        self.queued = 0
 
 
-class Account:
+class Account(Level):
     """One client's calls to one name in one pool. Its methods need `lock`."""
 
     def __init__(self, path: str, service: ServiceUse) -> None:
+        super().__init__()
         self.path = path
         self.service = service
         self.pool, self.reserve = service.pool, service.reserve
         self.endpoint = Endpoint()
         self.connections: ConnectionShare | None = None  # If the service has a pool of its own.
-        self.held = 0  # This and the next count include idle workers.
-        self.sent = 0  # The calls in flight that the breaker has allowed.
+        self.sent = 0  # The calls in flight that the breaker has allowed, and the idle workers.
         self.idle: deque[Worker] = RequestStack() if self.pool.counts_requests else deque()
         self.local_until = 0  # Until then, calls in a shared pool may be local.
         self.reuse_until = 0  # Until then, a success only appends its worker to `idle`.
         self.rejected = self.would_reject = 0  # Since the last report.
-
-    def usage(self, request: Request | None) -> Usage:
-        """Returns the use of the pool by other requests."""
-        pool, service = self.pool, self.service
-        own = request.counts if request else ()
-        return Usage(pool.workers, pool.held - (pool in own), service.held - (service in own), self.held - (self in own))
 
     def reclaim(self) -> None:
         """Releases the idle workers, so that the next call takes the slow path."""
@@ -119,9 +119,7 @@ class Account:
         """Learns from a call."""
         pool, is_answer = self.pool, outcome in (SUCCESS, IGNORED)
         self.reclaim()
-        is_in_time = self.reserve.record_end(
-            self.endpoint, now, self.usage(worker.request), took_us * 1000, is_answer=is_answer
-        )
+        is_in_time = self.reserve.record_end(self.endpoint, now, worker.usage(), took_us * 1000, is_answer=is_answer)
         is_usual = is_in_time and self.reserve.samples >= FIRST_SAMPLES
         if not (is_usual and worker.is_local):
             self.local_until = now + LOCAL_FOR if is_usual else 0
@@ -173,8 +171,9 @@ class Worker:
         "_counts_connection",
         "_inner_calls",
         "_is_queued",
+        "_is_waiting",
         "_outer",
-        "_scope",
+        "_place",
         "account",
         "depth",
         "detach",
@@ -184,19 +183,24 @@ class Worker:
         "is_sent",
         "is_taken",
         "number",
+        "put_back",
         "request",
+        "scope",
         "slot",
     )
 
     def __init__(self, account: Account) -> None:
         self.account = account
+        self._place = (account.pool, account.service, account)
+        # Makes it idle. It differs in a scope, so that the fast path need not check for one.
+        self.put_back: Callable[[Worker], None] = account.idle.append
         self.is_active = True  # False while the call rests, and after its end.
         self.is_taken = self.is_sent = self.is_local = self._is_queued = False
-        self.has_connection = self._counts_connection = False
-        self._scope: RequestScope | None = None  # While it waits.
+        self.has_connection = self._counts_connection = self._is_waiting = False
         self._outer: Worker | None = None
         self._inner_calls = 0
         self.request: Request | None = None
+        self.scope: ScopeCounts | None = None  # Only without `request`.
         self.slot: HeldSlot | None = None  # The one that it has borrowed.
         # What the agent counts it as: a number for its request, which is 0 in the background, and the calls around it.
         self.number, self.depth = next(numbers), 0
@@ -217,6 +221,59 @@ class Worker:
         request.calls[id(self)] = self.detach = detach
         self.request, self.number = request, request.number if request.is_running else 0
 
+    def join(self, request: RequestScope) -> None:
+        """Counts together with the other calls of a scope. In a pool of the default size, that matters only when it is busy."""
+        pool = self.account.pool
+        if not (pool.counts_scopes or (pool.size.source < SERVER and pool.held >= pool.half)):
+            return
+        with lock[0]:
+            if self.scope is None and request.is_live:
+                self.scope = request.counts = scope = request.counts or ScopeCounts()
+                self.put_back = Worker._leave_scope
+                if self._counted[0]:
+                    scope.count(self._place, 1)
+
+    def request_number(self) -> int:
+        """Returns the request that the agent counts it for. An inner call belongs to that of the outer one."""
+        if self._outer and not self.request:
+            return self._outer.request_number()
+        return self.scope.number if self.scope else self.number
+
+    def usage(self, *, with_waiting: bool = False) -> Usage:
+        """Returns the use of the pool by other requests. This needs `lock`.
+
+        A server that counts its requests cannot have a crowd, so the waiting ones are left out unless `with_waiting` is set.
+        """
+        account, scope = self.account, self.scope
+        pool, service, own = account.pool, account.service, self._own_calls()
+        waiting = own_waiting = scoped_waiting = parallel = 0
+        if pool.waiting_requests and (with_waiting or pool.size.kind == UNKNOWN):
+            waiting = pool.waiting_requests - (scope.waits_at(pool) if scope else self._is_waiting)
+            own_waiting = service.waiting_requests - (scope.waits_at(service) if scope else self._is_waiting)
+            scoped_waiting = service.waiting_scopes - (scope.waits_at(service) if scope else 0)
+        # A server's threads are not connections, and a service's own pool counts those by itself.
+        if account.parallel and not (account.connections or pool.size.source == SERVER):
+            parallel = account.parallel - (scope.in_flight.get(account, 1) - 1 if scope else 0)
+        return Usage(
+            pool.workers,
+            pool.holding_requests - (pool in own),
+            service.holding_requests - (service in own),
+            account.holding_requests - (account in own),
+            waiting,
+            own_waiting,
+            service.scoped - (scope is not None and service in own),
+            scoped_waiting,
+            parallel,
+            scope is not None,
+            account in own,
+        )
+
+    def rest_of_request(self, calls: Iterable[Worker]) -> list[Worker]:
+        """Returns those of the waiting calls that have its scope and name. This needs `lock`."""
+        if self.scope is None or self.account not in self.scope.waiting:
+            return []
+        return [call for call in tuple(calls) if call.scope is self.scope and call.account is self.account]
+
     @property
     def is_held(self) -> bool:
         """Whether it counts in the pool."""
@@ -226,38 +283,39 @@ class Worker:
         """Returns until when it waits for what the agent knows. This needs `lock`."""
         account = self.account
         is_needed = not (account.reserve.samples or account.pool.size.group)
-        return account.reserve.awaits_agent(monotonic_ns(), account.usage(self.request)) if is_needed else None
+        return account.reserve.awaits_agent(monotonic_ns(), self.usage()) if is_needed else None
 
     def admit(self, *, is_attempt: bool = False, is_queued: bool = False) -> int:
         """Applies the rule. Queued calls do not count against an attempt, or they could deadlock. This needs `lock`."""
         account, pool = self.account, self.account.pool
-        if pool.held < pool.half or not self.number or (self.request and account in self.request.counts):
+        if pool.held < pool.half or not self.number or account in self._own_calls():
             return ALLOW
         pool.reclaim()
-        usage = account.usage(self.request)
+        usage = self.usage()
         if pool.queued and not is_attempt:
             is_own_queued = self.request is not None and (pool, QUEUED) in self.request.counts
             usage = usage._replace(total=usage.total + pool.queued - is_own_queued)
-        if pool.size.kind == UNKNOWN and (is_queued or pool.queued or pool.waiting):
-            own = is_queued or self in pool.waiting
+        if pool.queued and is_attempt and pool.size.kind == UNKNOWN:
             usage = usage._replace(
-                waiting=len(pool.waiting) + pool.queued * is_attempt - own,
-                own_waiting=account.service.waiting + account.service.queued * is_attempt - own,
-                scoped=account.service.requests.scoped,
-                parallel=account.service.requests.parallel,
+                waiting=usage.waiting + pool.queued - is_queued,
+                own_waiting=usage.own_waiting + account.service.queued - is_queued,
             )
         return account.reserve.admit(account.endpoint, monotonic_ns(), usage)
 
     def wait(self, wake: Callable[[], None]) -> None:
         """Joins the queue, or keeps its place. This needs `lock`."""
         pool, service = self.account.pool, self.account.service
-        is_new, pool.waiting[self] = self not in pool.waiting, wake
-        if is_new:
-            service.waiting += 1
-            self._scope = scope if (scope := current_request()) and scope.is_live else None
-            service.requests.count(self._scope, 1)
-            if service.requests.parallel:
+        pool.waiting[self] = wake
+        if not self._is_waiting:
+            self._set_waiting(True)
+            # Calls with and without a scope see different crowds, so this one may have completed that of the others.
+            if service.waiting_scopes:
                 pool.hand_over()
+
+    def wait_for_connection(self, share: ConnectionShare, wake: Callable[[], None]) -> None:
+        """Joins the queue of the service's own pool, or keeps its place. This needs `lock`."""
+        share.wait(self, wake)
+        self._set_waiting(True)
 
     def set_queued(self, is_queued: bool) -> None:
         """Sets whether it stands for a call that waits for its permit. This needs `lock`."""
@@ -277,10 +335,13 @@ class Worker:
         outer._lend(1)
 
     def take(self, *, is_sent: bool = False) -> None:
-        """Begins to count. This needs `lock`."""
-        self._stop_waiting()
-        self.is_taken, self.is_sent = True, is_sent
-        self._recount()
+        """Begins to count. Its request then has a worker, and does not wait behind others. This needs `lock`."""
+        self._begin(is_sent)
+        if waiting := self.account.pool.waiting:
+            for worker in self.rest_of_request(waiting):
+                if wake := waiting.get(worker):
+                    worker._begin(is_sent=False)
+                    wake()
 
     def give_back(self) -> None:
         """Undoes `take`."""
@@ -320,7 +381,7 @@ class Worker:
         if is_reusable and now < account.reuse_until and (self._outer or not self.is_active):
             self._renew()
         if is_reusable and now < account.reuse_until and self.is_active and not self._outer:
-            account.idle.append(self)
+            self.put_back(self)
         # At exit, a stopped thread may hold the lock.
         elif not sys.is_finalizing():
             forks.check()
@@ -353,8 +414,30 @@ class Worker:
         if (self.is_active or self.slot) and not is_finalizing():
             self.end()
 
+    def _own_calls(self) -> Container[object]:
+        """Returns the levels at which its request has a call in flight."""
+        return self.request.counts if self.request else self.scope.in_flight if self.scope else ()
+
+    def _begin(self, is_sent: bool) -> None:
+        self._stop_waiting()
+        self.is_taken, self.is_sent = True, is_sent
+        self._recount()
+
+    def _leave_scope(self) -> None:
+        """Becomes idle after a call in a scope."""
+        # At exit, a stopped thread may hold the lock.
+        if sys.is_finalizing():
+            return
+        forks.check()
+        with lock[0]:
+            scope, self.scope = self.scope, None
+            if scope and self._counted[0]:
+                scope.count(self._place, -1)
+            self.put_back = put_back = self.account.idle.append
+            put_back(self)
+
     def _admit_to(self, share: ConnectionShare) -> int:
-        return share.admit(self, self.account.usage(self.request), self.account.reserve)
+        return share.admit(self.usage(with_waiting=True), self.account.reserve)
 
     def _take_connection(self) -> None:
         self._stop_waiting()
@@ -362,12 +445,19 @@ class Worker:
         self._recount()
 
     def _stop_waiting(self) -> None:
-        if self.account.connections:
-            self.account.connections.stop_waiting(self)
-        if self.account.pool.waiting.pop(self, None):
-            self.account.service.waiting -= 1
-            self.account.service.requests.count(self._scope, -1)
-            self._scope = None
+        if self._is_waiting:
+            if self.account.connections:
+                self.account.connections.stop_waiting(self)
+            self.account.pool.waiting.pop(self, None)
+            self._set_waiting(False)
+
+    def _set_waiting(self, is_waiting: bool) -> None:
+        change, self._is_waiting = is_waiting - self._is_waiting, is_waiting
+        if self.scope is None:
+            for level in self._place:
+                level.waiting_requests += change
+        elif change:
+            self.scope.count_waiting(self._place, change)
 
     def _renew(self) -> None:
         """Makes it count for itself alone, which may end the reuse."""
@@ -397,8 +487,10 @@ class Worker:
         (was_held, was_sent), self._counted = self._counted, (is_held, is_sent)
         account.sent += is_sent - was_sent
         if change := is_held - was_held:
-            for counter in (pool, account.service, account):
-                counter.held += self.request.count(counter, change) if self.request else change
+            for level in self._place:
+                level.held += self.request.count(level, change) if self.request else change
+            if self.scope:
+                self.scope.count(self._place, change)
         if account.connections:
             counts = self.is_active and (self.has_connection or self.is_taken) and not self._inner_calls
             change, self._counts_connection = counts - self._counts_connection, counts

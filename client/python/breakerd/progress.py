@@ -14,6 +14,7 @@ from typing import Generic, NamedTuple, TypeVar
 
 from . import forks
 from .names import prefixes
+from .scope_counts import ScopeCounts
 
 T = TypeVar("T")
 
@@ -28,11 +29,12 @@ class Progress(NamedTuple):
 class RequestScope:
     """The answers that one request has received, by client and name."""
 
-    __slots__ = ("_allowances", "_answered_at", "is_live", "source")
+    __slots__ = ("_allowances", "_answered_at", "counts", "is_live", "source")
 
     def __init__(self, source: object = None) -> None:
         self.is_live = True
         self.source = source  # The server's description of the request.
+        self.counts: ScopeCounts | None = None  # Set under the lock of the pools, once one counts its calls.
         self._answered_at: dict[tuple[object, str], int] = {}
         # For each service, until when calls continue the request, and their counter.
         self._allowances: dict[tuple[object, str], tuple[int, Iterator[int]]] = {}

@@ -20,6 +20,8 @@ def request() -> RequestBlock:
     Once a service has answered the request, half-open, a ramp and an overload allow its next 50 calls to that service
     within 30 seconds. A trip or a failed probe since the latest answer ends that. All other limits still apply.
 
+    Its parallel calls hold one of the client's `workers` together.
+
     A request inside another one joins it. Tasks and threads belong to it if they have its `contextvars`, until it ends.
     """
     return RequestBlock()

@@ -191,7 +191,12 @@ class Service:
         permit._moment = turn.moment
         permit._scope = None
         request = current_request()
-        permit._request = None if request is None else request.begin(self._client, self.path)
+        if request is None:
+            permit._request = None
+        else:
+            permit._request = request.begin(self._client, self.path)
+            if self._counts_scopes:
+                worker.join(request)
         permit._began = monotonic_ns()
         turn.begun.append(None)
         return permit
@@ -219,12 +224,17 @@ class Service:
             return self._acquire(is_guard)
         with Binding(acquiring, call := self._count_in(request, is_guard)):
             permit = self._acquire(is_guard)
+        # A worker that was idle has no scope yet.
+        if self._counts_scopes and permit._worker:
+            permit._worker.join(request)
         permit._request = call
         return permit
 
     async def _begin_call_async(self, request: RequestScope) -> Permit:
         with Binding(acquiring, call := self._count_in(request, is_guard=True)):
             permit = await self._acquire_async()
+        if self._counts_scopes and permit._worker:
+            permit._worker.join(request)
         permit._request = call
         return permit
 
@@ -476,6 +486,7 @@ class Service:
     def _forget_pool(self) -> None:
         self._account: Account | None = None  # That of the last call on the slow path.
         self._idle: deque[Worker] = deque()  # The workers that the fast path may take.
+        self._counts_scopes = False  # Whether their pool does.
         self._mixed_until = 0
         self.has_shared_pool = False
 
@@ -486,7 +497,7 @@ class Service:
         self._account = account
         self.has_shared_pool = bool(account.pool.size.group) and not self._client._accounts.is_agent_old
         if account.pool.counts_requests or monotonic_ns() >= self._mixed_until:
-            self._idle = account.idle
+            self._idle, self._counts_scopes = account.idle, account.pool.counts_scopes
         elif not isinstance(self._idle, RequestStack):
             # That stack refuses the calls of other pools by itself.
             self._idle = deque()
@@ -508,7 +519,12 @@ class Service:
         permit._moment = turn.moment
         permit._scope = None
         request = current_request()
-        permit._request = None if request is None else request.begin(self._client, self.path)
+        if request is None:
+            permit._request = None
+        else:
+            permit._request = request.begin(self._client, self.path)
+            if self._counts_scopes:
+                worker.join(request)
         permit._began = began = monotonic_ns()
         turn.begun.append(None)
         set_enclosing(permit)
@@ -526,7 +542,7 @@ class Service:
         if permit._request is not None:
             permit._request.answered(self.path)
         if now < worker.account.reuse_until:
-            worker.account.idle.append(worker)
+            worker.put_back(worker)
         else:
             worker.end(SUCCESS, (now - began) // 1000)
         return answer
@@ -622,6 +638,8 @@ class Service:
     def _acquire_nested_at_once(self) -> Permit | None:
         permit = self._acquire_at_once()
         if permit and permit._worker:
+            if self._counts_scopes and (request := current_request()):
+                permit._worker.join(request)
             nesting.share_worker(permit._worker)
         return permit
 

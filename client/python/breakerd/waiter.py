@@ -147,7 +147,7 @@ class Waiter:
             nesting.share_worker(worker)
             with lock[0]:
                 worker.set_queued(True)
-                held = min(pool.held + pool.queued, pool.workers)
+                held = min(pool.holding_requests + pool.queued, pool.workers)
             may_serve_requests = pool.size.source >= sizes.SERVER and pool.size.kind != servers.TASKS
             if may_serve_requests and not pool.size.group and held > pool.workers * CROWDED:
                 message = "waiting calls hold %d of %d workers; if this process serves requests, shorten `wait`"

@@ -1,5 +1,6 @@
 """The Python client in the conformance suite. `tests/tests/external/conformance/application.rs` describes the commands."""
 
+import contextvars
 import functools
 import logging
 import os
@@ -8,7 +9,7 @@ import sys
 import threading
 import time
 from concurrent.futures import CancelledError
-from contextlib import suppress
+from contextlib import nullcontext, suppress
 
 import requests
 
@@ -100,20 +101,38 @@ class Application:
         return " ".join(chosen)
 
     def burst(self, name, calls):
+        return self.load(name, int(calls), 1)
+
+    def requests(self, name: str, count: str, calls: str, milliseconds: str, scope: str) -> str:
+        return self.load(name, int(count), int(calls), gap=0.02, took=int(milliseconds) / 1000, is_scoped=scope == "scoped")
+
+    def load(self, name: str, count: int, calls: int, *, gap: float = 0, took: float = 0, is_scoped: bool = False) -> str:
+        """Starts requests whose calls take this time, or else last until their release. Returns how many were allowed."""
         service, decisions = self.client.service(name), queue.Queue()
 
-        def hold():
+        def hold() -> None:
             try:
                 with service.acquire():
                     decisions.put(True)
-                    self.released.wait()
+                    time.sleep(took) if took else self.released.wait()
             except breakerd.Rejected:
                 decisions.put(False)
 
-        for _ in range(int(calls)):
-            self.held.append(threading.Thread(target=hold))
+        def serve() -> None:
+            with breakerd.request() if is_scoped else nullcontext():
+                others = [threading.Thread(target=contextvars.copy_context().run, args=[hold]) for _ in range(calls - 1)]
+                for thread in others:
+                    thread.start()
+                hold()
+                for thread in others:
+                    thread.join()
+
+        for _ in range(count):
+            self.held.append(threading.Thread(target=serve))
             self.held[-1].start()
-        return str(sum(decisions.get() for _ in range(int(calls))))
+            if gap:
+                time.sleep(gap)
+        return str(sum(decisions.get() for _ in range(count * calls)))
 
     def release(self):
         self.released.set()

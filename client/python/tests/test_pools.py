@@ -61,7 +61,7 @@ class Pools(Stage):
     def held(self) -> int:
         with pool.lock[0]:
             self.pool.reclaim()
-            return self.pool.held
+            return self.pool.holding_requests
 
     def rejection(self, service: breakerd.Service) -> breakerd.Rejected:
         with self.assertRaises(breakerd.Rejected) as caught:
@@ -180,12 +180,12 @@ class Pools(Stage):
         asyncio.run(run())
         self.assertEqual(self.held(), 0)
 
-    def test_only_the_parallel_calls_of_a_request_are_a_fan_out(self) -> None:
+    def test_a_request_holds_one_worker_however_many_calls_it_makes(self) -> None:
         self.start(patience=2 * PATIENCE)
 
         async def run() -> None:
             tasks = []
-            for width, expected in ((3, (3, 0)), (1, (3, 1)), (1, (3, 2)), (2, (7, 0))):
+            for width, expected in ((3, (1, 0)), (1, (2, 0)), (9, (3, 0)), (2, (3, 2))):
                 with breakerd.request():
                     tasks += [asyncio.create_task(self.pay.call(asyncio.Event().wait)) for _ in range(width)]
                     await asyncio.sleep(0)
