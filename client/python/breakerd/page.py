@@ -211,7 +211,7 @@ class PagePermit(Permit):
             if self._request is not None:
                 self._request.answered(turn.tally.path)
             if now < worker.account.reuse_until:
-                worker.put_back(worker)
+                worker.stack.append(worker)
             else:
                 worker.end(SUCCESS, (now - self._began) // 1000)
 

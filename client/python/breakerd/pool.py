@@ -23,6 +23,7 @@ from time import monotonic_ns
 
 from . import forks, origins
 from .connections import ConnectionShare
+from .forks import unforked
 from .origins import Request, numbers
 from .progress import RequestScope
 from .reserve import ALLOW, FIRST_SAMPLES, SAMPLE_EVERY, Endpoint, Reserve, Usage
@@ -162,6 +163,24 @@ class RequestStack(deque["Worker"]):
                 worker.end()
 
 
+class ScopeExit:
+    """Replaces the stack of a worker in a scope, so that other calls need not check for one when they end."""
+
+    def append(self, worker: Worker) -> None:
+        """Takes a worker from its scope, and makes it idle."""
+        # At exit, a stopped thread may hold the lock.
+        if sys.is_finalizing():
+            return
+        if not unforked[0]:
+            forks.check()
+        with lock[0]:
+            scope, worker.scope = worker.scope, None
+            if scope is not None and worker._counted[0]:
+                scope.count(worker._place, -1)
+            worker.stack = idle = worker.account.idle
+            idle.append(worker)
+
+
 class Worker:
     """A call's place in a pool. It counts while the call is in flight, unless an inner call stands for it."""
 
@@ -183,17 +202,16 @@ class Worker:
         "is_sent",
         "is_taken",
         "number",
-        "put_back",
         "request",
         "scope",
         "slot",
+        "stack",
     )
 
     def __init__(self, account: Account) -> None:
         self.account = account
         self._place = (account.pool, account.service, account)
-        # Makes it idle. It differs in a scope, so that the fast path need not check for one.
-        self.put_back: Callable[[Worker], None] = account.idle.append
+        self.stack: deque[Worker] | ScopeExit = account.idle  # Where it becomes idle.
         self.is_active = True  # False while the call rests, and after its end.
         self.is_taken = self.is_sent = self.is_local = self._is_queued = False
         self.has_connection = self._counts_connection = self._is_waiting = False
@@ -229,7 +247,7 @@ class Worker:
         with lock[0]:
             if self.scope is None and request.is_live:
                 self.scope = request.counts = scope = request.counts or ScopeCounts()
-                self.put_back = Worker._leave_scope
+                self.stack = SCOPE_EXIT
                 if self._counted[0]:
                     scope.count(self._place, 1)
 
@@ -381,7 +399,7 @@ class Worker:
         if is_reusable and now < account.reuse_until and (self._outer or not self.is_active):
             self._renew()
         if is_reusable and now < account.reuse_until and self.is_active and not self._outer:
-            self.put_back(self)
+            self.stack.append(self)
         # At exit, a stopped thread may hold the lock.
         elif not sys.is_finalizing():
             forks.check()
@@ -422,19 +440,6 @@ class Worker:
         self._stop_waiting()
         self.is_taken, self.is_sent = True, is_sent
         self._recount()
-
-    def _leave_scope(self) -> None:
-        """Becomes idle after a call in a scope."""
-        # At exit, a stopped thread may hold the lock.
-        if sys.is_finalizing():
-            return
-        forks.check()
-        with lock[0]:
-            scope, self.scope = self.scope, None
-            if scope and self._counted[0]:
-                scope.count(self._place, -1)
-            self.put_back = put_back = self.account.idle.append
-            put_back(self)
 
     def _admit_to(self, share: ConnectionShare) -> int:
         return share.admit(self.usage(with_waiting=True), self.account.reserve)
@@ -507,6 +512,7 @@ def _reset_in_child() -> None:
     _pools.clear()
 
 
+SCOPE_EXIT = ScopeExit()
 LOCAL_FOR = 1_000_000_000  # Nanoseconds.
 QUEUED = "queued"  # With a pool, the key under which a request counts its queued calls.
 # Reentrant, because a dropped permit's finalizer can run while it is held. For the same reason shared permits use it too:

@@ -225,7 +225,7 @@ class Service:
         with Binding(acquiring, call := self._count_in(request, is_guard)):
             permit = self._acquire(is_guard)
         # A worker that was idle has no scope yet.
-        if self._counts_scopes and permit._worker:
+        if self._counts_scopes and permit._worker and not permit._worker.scope:
             permit._worker.join(request)
         permit._request = call
         return permit
@@ -542,7 +542,7 @@ class Service:
         if permit._request is not None:
             permit._request.answered(self.path)
         if now < worker.account.reuse_until:
-            worker.put_back(worker)
+            worker.stack.append(worker)
         else:
             worker.end(SUCCESS, (now - began) // 1000)
         return answer
