@@ -28,9 +28,10 @@ type Options struct {
 	Namespace string
 	// LocalBreaker decides calls while no agent answers. With nil, those calls are allowed.
 	LocalBreaker *LocalBreaker
-	// Workers is the size of the smallest pool that requests share, such as 32 handlers, up to 1,000,000.
-	// Slow calls cannot take the last ones. Each client has a pool of its own. The default is $BREAKERD_WORKERS. Without a
-	// size, the pool has 10,000 workers and the agent limits hangs. An invalid size is logged and ignored.
+	// Workers is the number of requests that the program serves at once, such as its threads, up to 1,000,000. Slow calls
+	// cannot take the last ones. The calls of one request scope hold one worker. A connection pool belongs in
+	// [Service.WithPool]. Each client has a pool of its own. The default is $BREAKERD_WORKERS. Without a size, the pool has
+	// 10,000 workers and the agent limits hangs. An invalid size is logged and ignored.
 	//
 	// A call without room waits briefly, and may be rejected with the code "pool_full". If its context ends first, it
 	// returns the context's error.

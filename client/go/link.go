@@ -94,7 +94,7 @@ func (l *link) acquireUnqueued(p *permitState, wait time.Duration) error {
 				return ctx.Err()
 			}
 		}
-		if !t.decision.Load().isForcedOpen() && into.worker.takeHonoured(t) {
+		if !t.decision.Load().isForcedOpen() && into.worker.takeHonoured(t, into.request) {
 			return l.acquireHonoured(ctx, t, into)
 		}
 	}
@@ -103,10 +103,12 @@ func (l *link) acquireUnqueued(p *permitState, wait time.Duration) error {
 	}
 	if d := t.decision.Load(); p.enclosing == nil && t.takePlain(d) {
 		p.plain, into.worker.use, into.worker.isHeld = d, &t.use, true
+		into.worker.request = t.use.plainRequest(into.request)
+		t.use.joinPlain(into.request)
 		into.terms, into.ledger, into.began = &d.terms, t, t.allow(d.timesAll)
 		return nil
 	}
-	if err := into.worker.take(ctx, t); err != nil {
+	if err := into.worker.take(ctx, t, into.request); err != nil {
 		return err
 	}
 	if err := l.decide(ctx, t, p.sampled, into); err != nil {

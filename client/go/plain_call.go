@@ -39,6 +39,7 @@ func (s *Service) beginPlain(ctx context.Context, choice *choice) *plainCall {
 		return nil
 	}
 	request := scope.Begin(ctx, s.agent, s.name, nil)
+	t.use.joinPlain(request)
 	return &plainCall{Context: ctx, service: s, decision: d, choice: choice, request: request, began: t.allow(d.timesAll)}
 }
 
@@ -57,7 +58,8 @@ func (c *plainCall) Value(key any) any {
 }
 
 func (c *plainCall) worker() worker {
-	return worker{use: &c.decision.tally.use, isHeld: true}
+	u := &c.decision.tally.use
+	return worker{use: u, request: u.plainRequest(c.request), isHeld: true}
 }
 
 func (c *plainCall) report(call *ended) {
@@ -70,7 +72,7 @@ func (c *plainCall) report(call *ended) {
 	}
 	if c.began == 0 && call.Result == Success {
 		c.decision.tally.countSuccess(c.decision)
-		c.decision.tally.use.releasePlain()
+		c.decision.tally.use.releasePlain(c.request)
 	} else {
 		w := c.worker()
 		w.end(c.decision.tally.report(&c.decision.terms, call.since(c.began)))
@@ -97,6 +99,6 @@ func (p *permitState) endPlainSuccess() bool {
 	p.mutex.Unlock()
 	d.tally.noteOutcome(Outcome{Result: Success})
 	d.tally.countSuccess(d)
-	d.tally.use.releasePlain()
+	d.tally.use.releasePlain(nil)
 	return true
 }

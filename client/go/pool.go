@@ -9,6 +9,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"example.com/breakerd/internal/scope"
 )
 
 const workersDefault, workersMax = 10_000, 1_000_000
@@ -21,6 +23,7 @@ type pool struct {
 	permitWaiters atomic.Int64 // The calls in all wait queues.
 	_             cacheLine
 	total         atomic.Int64
+	scopes        scope.Level
 	_             cacheLine
 
 	mutex         sync.Mutex // Also guards each serviceUse, poolUse, waitQueue and worker. It may be taken with any other held.
@@ -46,6 +49,7 @@ type poolUse struct {
 	// Whether the name has answered and has no shortage, for readers without the mutex.
 	isSteady atomic.Bool
 
+	scopes           scope.Level
 	endpoint         endpoint
 	pooled           pooledName
 	hasAnswered      bool
@@ -61,7 +65,6 @@ type poolUse struct {
 
 type waiter struct {
 	worker    *worker
-	request   any // Nil outside a request scope.
 	isAllowed chan bool
 }
 
@@ -86,10 +89,21 @@ func (l *link) poolSize() (int64, string) {
 func (l *link) setDefaultMode(hasOlderAgent bool) {
 	l.pool.change(func() {
 		l.pool.hasOlderAgent = hasOlderAgent
-		if l.pool.defaultMode = "off"; !hasOlderAgent && (l.pool.source == "option" || l.options.LocalBreaker != nil) {
+		if l.pool.defaultMode = "off"; !hasOlderAgent && (l.pool.isStated() || l.options.LocalBreaker != nil) {
 			l.pool.defaultMode = "enforce"
 		}
 	})
+}
+
+func (p *pool) isStated() bool {
+	return p.source == "option"
+}
+
+// wake decides the waiting calls again after a change without the mutex.
+func (p *pool) wake() {
+	if p.waiting.Load() > 0 {
+		p.change(func() {})
+	}
 }
 
 // change holds the mutex, and then decides the waiting calls again.
@@ -107,9 +121,9 @@ func (p *pool) serve() {
 	var due admission
 	for turn := p.queued.Front(); turn != nil; {
 		u, next := turn.Value.(*poolUse), turn.Next()
-		if verdict := u.admit(1); verdict != allowCall && verdict != rejectCall {
+		if verdict := u.serveFirst(); verdict != allowCall && verdict != rejectCall {
 			due = min(cmp.Or(due, verdict), verdict)
-		} else if u.dequeue(u.queue.Front(), verdict == allowCall); u.queue.Len() > 0 {
+		} else if u.queue.Len() > 0 {
 			p.queued.MoveToBack(turn)
 			next = cmp.Or(next, turn)
 		}
@@ -139,39 +153,33 @@ func (u *poolUse) takePlain() bool {
 }
 
 // releasePlain returns such a worker after a call that was not timed.
-func (u *poolUse) releasePlain() {
+func (u *poolUse) releasePlain(request *scope.Call) {
+	if u.plainRequest(request) != nil {
+		u.countRequest(request, scope.Counts{InFlight: -1})
+	}
 	u.addHeld(-1)
-	if u.pool.total.Add(-1); u.pool.waiting.Load() > 0 {
-		u.pool.change(func() {})
-	}
+	u.pool.total.Add(-1)
+	u.pool.wake()
 }
 
-// usage leaves out this many waiting calls. It needs the mutex, as do the methods below.
-func (u *poolUse) usage(queued int64) usage {
-	p, s := u.pool, u.service
-	return usage{
-		p.workers, p.total.Load(), s.held(), u.held.Load(), p.waiting.Load() - queued, s.waiting - queued,
-		s.requests.scoped, s.requests.scoped - s.requests.lone,
-	}
-}
-
-// admit decides a call without a wait. queued is 1 if the reserve already holds it, and otherwise 0.
-func (u *poolUse) admit(queued int64) admission {
+// admit decides a call without a wait. queued is 1 if the reserve already holds it, and otherwise 0. It needs the mutex,
+// as do the methods below.
+func (u *poolUse) admit(request *scope.Call, queued int64) admission {
 	if u.isAmple(u.pool.total.Load()) {
 		return allowCall
 	}
-	others := u.usage(queued)
+	others := u.usage(request, queued)
 	others.total += u.pool.permitWaiters.Load()
 	return u.applyRule(others, false)
 }
 
 // admitAttempt decides a call with a wait. queued is 1 if it is in its queue. The other waiters do not count as calls in
 // flight, because they would block each other.
-func (u *poolUse) admitAttempt(queued int64) bool {
+func (u *poolUse) admitAttempt(request *scope.Call, queued int64) bool {
 	if u.isAmple(u.pool.total.Load()) {
 		return true
 	}
-	others := u.usage(0)
+	others := u.usage(request, 0)
 	others.waiting += u.pool.permitWaiters.Load() - queued
 	others.ownWaiting += u.service.permitWaiters - queued
 	return u.applyRule(others, queued > 0) == allowCall
@@ -190,7 +198,7 @@ func (u *poolUse) applyRule(others usage, isRepeated bool) admission {
 	if mode != "enforce" && mode != "shadow" {
 		return allowCall
 	}
-	verdict := u.service.connections.admit(&u.pooled, at, others, r)
+	verdict := u.service.connections.admit(&u.pooled, at, heldConnections{u.service.held(), u.held.Load()}, others, r)
 	if verdict == allowCall {
 		verdict = r.admit(&u.endpoint, at, others)
 	}
@@ -204,12 +212,46 @@ func (u *poolUse) applyRule(others usage, isRepeated bool) admission {
 	return allowCall
 }
 
+func (u *poolUse) serveFirst() admission {
+	request := u.queue.Front().Value.(*waiter).worker.request
+	verdict := u.decide(u.queue.Front())
+	if verdict == allowCall {
+		u.serveRequest(request)
+	}
+	return verdict
+}
+
+// serveRequest decides the waiting calls of a request that has got a worker, so that it does not wait behind others.
+func (u *poolUse) serveRequest(request *scope.Call) {
+	if request == nil || u.queue.Len() == 0 {
+		return
+	}
+	for place, left := u.queue.Front(), request.Others(&u.scopes).Own.Waiting; left > 0; {
+		next := place.Next()
+		if request.SharesScope(place.Value.(*waiter).worker.request) {
+			if left--; u.decide(place) != allowCall {
+				return
+			}
+		}
+		place = next
+	}
+}
+
+// decide removes a waiting call from the queue, unless it has to wait on.
+func (u *poolUse) decide(place *list.Element) admission {
+	verdict := u.admit(place.Value.(*waiter).worker.request, 1)
+	if verdict == allowCall || verdict == rejectCall {
+		u.dequeue(place, verdict == allowCall)
+	}
+	return verdict
+}
+
 func (u *poolUse) enqueue(call *waiter) *list.Element {
 	if u.queue.Len() == 0 {
 		u.turn = u.pool.queued.PushBack(u)
 	}
 	u.service.waiting++
-	u.service.requests.count(call.request, 1)
+	u.countRequest(call.worker.request, scope.Counts{Waiting: 1})
 	u.pool.waiting.Add(1)
 	return u.queue.PushBack(call)
 }
@@ -220,16 +262,16 @@ func (u *poolUse) dequeue(place *list.Element, isAllowed bool) {
 		u.pool.queued.Remove(u.turn)
 	}
 	u.service.waiting--
-	u.service.requests.count(call.request, -1)
+	u.countRequest(call.worker.request, scope.Counts{Waiting: -1})
 	u.pool.waiting.Add(-1)
 	call.worker.endAdmission(isAllowed)
 	call.isAllowed <- isAllowed
 }
 
-func (u *poolUse) recordEnd(call ended) {
+func (u *poolUse) recordEnd(request *scope.Call, call ended) {
 	isAnswer := call.Result == Success || call.Result == Ignored
 	s, at := u.service, now()
-	s.reserve.recordEnd(&u.endpoint, at, u.usage(0), isAnswer, call.took)
+	s.reserve.recordEnd(&u.endpoint, at, u.usage(request, 0), isAnswer, call.took)
 	if isAnswer {
 		u.hasAnswered = true
 		s.connections.recordAnswer(&u.pooled, at, call.took, &s.reserve)

@@ -3,6 +3,8 @@ package breakerd
 import (
 	"strings"
 	"sync/atomic"
+
+	"example.com/breakerd/internal/scope"
 )
 
 // summedMax is how many names of a service are summed on demand, so that their calls need not write a shared counter.
@@ -14,6 +16,9 @@ type serviceUse struct {
 	rest counter
 	// Whether the reserve has a shortage, or the service a pool of its own, for readers without the mutex.
 	isTight atomic.Bool
+	_       cacheLine
+	scopes  scope.Level
+	_       cacheLine
 
 	summed        []*counter
 	names         int
@@ -21,7 +26,6 @@ type serviceUse struct {
 	permitWaiters int64
 	reserve       reserve
 	connections   servicePool
-	requests      waitingRequests
 }
 
 type counter struct {
@@ -71,7 +75,7 @@ func (p *pool) serviceOf(name string) *serviceUse {
 		p.services = map[string]*serviceUse{}
 	}
 	if p.services[service] == nil {
-		p.services[service] = &serviceUse{}
+		p.services[service] = &serviceUse{scopes: scope.Level{CountsHolders: true}}
 	}
 	return p.services[service]
 }

@@ -281,19 +281,6 @@ func TestWaitCoversTheReserve(t *testing.T) {
 	p.expectUse(3, 0)
 }
 
-func TestOnlyParallelCallsOfARequestAreAFanOut(t *testing.T) {
-	p, ctx := newTestPool(t), context.Background()
-	p.pool.services["pay"].reserve.usual = time.Hour
-	p.hold(ctx, "pay", 3)
-	request := WithRequest(ctx)
-	for _, each := range []context.Context{WithRequest(ctx), WithRequest(ctx), request} {
-		p.wait(each, "pay")
-	}
-	p.expectUse(3, 3)
-	p.hold(request, "pay", 1)
-	p.expectUse(7, 0)
-}
-
 // fillServicePool gives pay/a its share of ten connections, and returns one of those calls and the result of a further one.
 func (p testPool) fillServicePool(ctx context.Context) (*permitState, <-chan error) {
 	p.pool.workers, p.pool.defaultMode = workersDefault, "off"

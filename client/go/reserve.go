@@ -9,7 +9,6 @@ import (
 )
 
 const (
-	reserveShare, extendedShare = 3, 7
 	usually                     = 1.0 / 3.0
 	patienceMin, patienceFactor = 750 * time.Millisecond, 4
 	slowMin, slowFactor         = 100 * time.Millisecond, 3
@@ -18,41 +17,7 @@ const (
 	learningPause               = 10 * time.Second
 	agentWait                   = 250 * time.Millisecond
 	promptFor                   = time.Minute
-	burstMin                    = 20 * time.Millisecond
-	quietGaps, gapsPerCall      = 20, 3
 )
-
-// usage is the use of a pool, without the call that asks or has just ended.
-type usage struct {
-	workers, total, own, endpoint int64
-	waiting, ownWaiting           int64
-	scoped, parallel              int64
-}
-
-func (u usage) spare() int64 {
-	return max(u.workers-u.total-1, 0)
-}
-
-func (u usage) hasRoom() bool {
-	return u.workers <= 1 || u.own <= reserveShare*u.spare()
-}
-
-func (u usage) hasExtendedRoom() bool {
-	return u.spare() >= 2 && u.own <= extendedShare*u.spare()
-}
-
-func (u usage) unscoped() int64 {
-	return max(u.ownWaiting-u.scoped, 0)
-}
-
-func (u usage) width() int64 {
-	return u.own + u.unscoped() + max(u.parallel-1, 0)
-}
-
-func (u usage) alone() usage {
-	u.total = u.own
-	return u
-}
 
 // admission is one of the two constants, or else the time until which a call waits.
 type admission time.Duration
@@ -69,7 +34,7 @@ type reserve struct {
 	usualShortage          float64
 	nextSampleAt, agentDue time.Duration
 	hasAgentReplied        bool
-	hasHung, isFanOut      bool
+	hasHung                bool
 	queue                  queueGrowth
 	promptAt               [2]time.Duration
 	shortage               *shortage
@@ -78,14 +43,32 @@ type reserve struct {
 // endpoint is what one pool knows about one name.
 type endpoint struct {
 	recent, promptAt, suspectUntil time.Duration
+	answeredAt, answeringUntil     time.Duration
 	isExtended, isRejected         bool
 	shortage                       *shortage
+	crowd, scopedCrowd             crowd
 }
 
-type queueGrowth struct {
-	since, settlesAt, gapMin time.Duration
-	peak, early              int64
-	hasExceeded              bool
+// crowd is what is known of more requests than workers.
+type crowd struct {
+	exists, isOvertaken, isFanOut bool
+}
+
+func (e *endpoint) asSuspect(now time.Duration, u usage) usage {
+	if now < e.suspectUntil {
+		u.own = max(u.own, 1)
+	}
+	return u
+}
+
+func (e *endpoint) hasCrowd() bool {
+	return e.crowd.exists || e.scopedCrowd.exists
+}
+
+func (e *endpoint) reviewCrowds(u usage) {
+	if u.alone().hasRoom() && u.ownWaiting == 0 && e.shortage == nil {
+		e.crowd, e.scopedCrowd = crowd{}, crowd{}
+	}
 }
 
 type shortage struct {
@@ -117,7 +100,7 @@ func (r *reserve) adopt(known learned) {
 
 // awaitsAgent returns whether a call waits for the agent's first reply, at most until agentDue.
 func (r *reserve) awaitsAgent(now time.Duration, u usage) bool {
-	if r.hasAgentReplied || r.samples > 0 || u.hasRoom() {
+	if r.hasAgentReplied || r.samples > 0 || u.hasRoom() || u.hasCall {
 		return false
 	}
 	r.agentDue = cmp.Or(r.agentDue, now+agentWait)
@@ -125,60 +108,33 @@ func (r *reserve) awaitsAgent(now time.Duration, u usage) bool {
 }
 
 func (r *reserve) admit(e *endpoint, now time.Duration, u usage) admission {
-	patience := r.patience()
-	isOverdue := r.shortage != nil && now >= r.shortage.since+patience
-	r.trackQueue(e, now, u)
-	isWide := u.width() >= u.workers
-	r.isFanOut = isWide && !isOverdue && r.isBurst(e, now, u) || r.isFanOut && !u.alone().hasRoom()
-	exceedsPool := (r.queue.peak > 0 || u.scoped > 0) && u.own+u.ownWaiting >= u.workers
-	if exceedsPool && r.isAnswering(e, now) && e.promptAt > r.queue.since+r.slow() {
+	// Its request holds a worker already.
+	if u.hasCall {
 		return allowCall
 	}
-	if u.total+u.waiting >= u.workers {
-		u = u.alone()
-	}
-	isSuspect := now < e.suspectUntil
-	isBusy := u.endpoint > 0 || u.own > 0 && isSuspect
-	if isSuspect {
-		u.own = max(u.own, 1)
-	}
-	strict := u
-	if isBusy && r.leavesOne(e, now) {
-		strict.total, strict.own = u.total+1, u.own+1
-	}
-	if strict.hasRoom() || r.mayFill(e) || (e.isExtended || !isBusy) && strict.hasExtendedRoom() {
+	r.followQueue(e, now, u)
+	u = u.withoutBackground()
+	// A reserve would only slow down a batch job or a crowd.
+	if r.passesInCrowd(e, now, u) || r.mayFill() {
 		return allowCall
 	}
-	if e.shortage == nil {
-		e.shortage = &shortage{now, now}
+	// Within its share, it leaves workers to the others.
+	u = r.count(e, now, u)
+	strict, mayExtend := r.share(e, now, u)
+	if strict.hasRoom() || mayExtend && strict.hasExtendedRoom() {
+		return allowCall
 	}
-	shared := e.shortage
-	if !u.hasRoom() {
-		if r.shortage == nil {
-			r.shortage = &shortage{now, now}
-		}
-		shared = r.shortage
-	}
-	since := min(e.shortage.since, shared.since)
-	if deadline := since + patience; now < deadline {
-		if u.own+u.ownWaiting >= u.workers {
-			r.queue.hasExceeded = true
-			if now < r.queue.since+slowMin {
-				r.queue.early = u.ownWaiting
-			}
-		}
+	// A pause costs no call.
+	own, shared := r.beginShortage(e, now, u)
+	if deadline := min(own.since, shared.since) + r.patience(); now < deadline {
 		if now < r.queue.settlesAt {
-			deadline = min(deadline, r.queue.settlesAt)
+			return admission(min(deadline, r.queue.settlesAt))
 		}
 		return admission(deadline)
 	}
-	fansOut := r.queue.hasExceeded && (r.queue.early*2 > u.ownWaiting || !r.protectsSibling(e, now, u, since))
-	r.isFanOut, r.queue.hasExceeded, r.queue.early = r.isFanOut || fansOut, false, 0
-	if r.mayFill(e) {
-		return allowCall
-	}
+	// A probe notices a recovery while the earlier calls are stuck.
 	e.isExtended = false
-	if strict.hasExtendedRoom() && now >= max(e.shortage.probeDue(patience), shared.probeDue(patience)) {
+	if strict.hasExtendedRoom() && now >= max(own.probeDue(r.patience()), shared.probeDue(r.patience())) {
 		return allowCall
 	}
 	r.nextSampleAt, e.isRejected = now+learningPause, true
@@ -196,9 +152,9 @@ func (r *reserve) recordSent(e *endpoint, now time.Duration) {
 }
 
 func (r *reserve) recordEnd(e *endpoint, now time.Duration, u usage, isAnswer bool, took time.Duration) {
-	r.isFanOut = r.isFanOut && !u.alone().hasRoom()
-	isShort := r.shortage != nil || !u.hasRoom()
-	fillsPool := isShort && !r.isFanOut && r.queue.peak == 0
+	e.reviewCrowds(u)
+	isShort := r.shortage != nil || !r.asConnections(e, now, u).hasRoom()
+	fillsPool := !e.hasCrowd() && r.queue.peak == 0 && isShort && (u.parallel == 0 || !u.hasRoom())
 	isFirst := isAnswer && r.samples < firstSamples && r.nextSampleAt <= now+sampleEvery
 	if isFirst {
 		r.firstUntil = now
@@ -216,8 +172,19 @@ func (r *reserve) recordEnd(e *endpoint, now time.Duration, u usage, isAnswer bo
 	if e.suspectUntil = 0; isSlow {
 		e.suspectUntil = now + took
 	}
+	isNeeded := isShort || e.shortage != nil
+	if isAnswer {
+		// Longer calls may be queueing for connections, and take them from the siblings.
+		if e.answeredAt, e.answeringUntil = now, 0; isNeeded && took <= r.patience()*2 {
+			e.answeringUntil = now + max(took, slow)
+		}
+	}
+	// A crowd of slow calls has been served, so the next one may wait again.
+	if isAnswer && e.hasCrowd() && !e.isRejected && u.own+u.ownWaiting == 0 {
+		r.shortage, e.shortage, e.crowd, e.scopedCrowd = nil, nil, crowd{}, crowd{}
+	}
 	if !isSlow && took <= slow {
-		e.isExtended = isShort || e.shortage != nil
+		e.isExtended = isNeeded
 		r.shortage, e.shortage, e.isRejected = nil, nil, false
 		r.promptAt, e.promptAt = [2]time.Duration{now, r.siblingPromptAt(e)}, now
 	} else if isSlow && (r.promptAt[0] == e.promptAt || r.promptAt[1] == e.promptAt) {
@@ -233,43 +200,89 @@ func (r *reserve) patience() time.Duration {
 	return max(r.usual*patienceFactor, patienceMin)
 }
 
-func (r *reserve) trackQueue(e *endpoint, now time.Duration, u usage) {
-	q, width := &r.queue, u.width()
-	if q.since == 0 || u.own < u.workers && u.ownWaiting == 0 && r.shortage == nil && e.shortage == nil {
-		*q = queueGrowth{since: now}
+// mayFill returns whether the service usually fills the pool or has not answered yet, unless a call has just failed slowly.
+func (r *reserve) mayFill() bool {
+	return !r.hasHung && (r.samples == 0 || r.usualShortage > usually)
+}
+
+func (r *reserve) followQueue(e *endpoint, now time.Duration, u usage) {
+	e.reviewCrowds(u)
+	if r.queue.since == 0 || u.own < u.workers && u.ownWaiting == 0 && r.shortage == nil && e.shortage == nil {
+		r.queue = queueGrowth{since: now}
 	}
-	if u.unscoped() > 0 && width >= u.workers && width > q.peak {
-		gap := (now - q.since + burstMin) / time.Duration(u.unscoped())
-		settlesAt := now + gap*quietGaps
-		if q.peak > 0 {
-			gap = min(gap, q.gapMin)
-			settlesAt = min(settlesAt, q.settlesAt+gap*gapsPerCall*time.Duration(width-q.peak))
+	r.queue.follow(now, u)
+}
+
+// passesInCrowd allows for a size that is that of a connection pool. So a name that does not answer leaves room to a
+// healthy sibling, unless its calls are a fan-out, which ends by itself.
+func (r *reserve) passesInCrowd(e *endpoint, now time.Duration, u usage) bool {
+	c := &e.crowd
+	if u.isScoped {
+		c = &e.scopedCrowd
+	}
+	if e.isRejected || !c.exists && !u.isCrowded() {
+		return false
+	}
+	since := now
+	for _, s := range [...]*shortage{r.shortage, e.shortage} {
+		if s != nil {
+			since = min(since, s.since)
 		}
-		q.peak, q.settlesAt, q.gapMin = width, settlesAt, gap
 	}
+	c.exists = true
+	c.isOvertaken = c.isOvertaken || r.siblingPromptAt(e) > since+r.slow()
+	c.isFanOut = c.isFanOut || !u.isScoped && r.queue.hasSettled(now, u, r.patience())
+
+	// The first answers may belong to calls from before a lock.
+	isAnswering := now < e.answeringUntil && e.answeredAt > r.queue.since+r.slow()
+	areSiblingsStuck := now >= since+r.patience() && u.own > u.endpoint
+	hasHealthySibling := c.isOvertaken || r.hasSibling(e, now) && !areSiblingsStuck
+	return isAnswering || !r.hasHung && (c.isFanOut || !hasHealthySibling)
 }
 
-func (r *reserve) isBurst(e *endpoint, now time.Duration, u usage) bool {
-	isOnlyName := u.own == u.endpoint && !r.hasSibling(e, now)
-	hasSettled := (r.queue.peak > 0 || u.scoped == 0) && r.queue.settlesAt <= min(now, r.queue.since+r.patience())
-	isParallel := u.parallel > 0 && u.width()-u.unscoped() >= u.workers
-	return isOnlyName && now < r.queue.since+r.slow() || hasSettled || isParallel
+// count returns the use that counts against a name.
+func (r *reserve) count(e *endpoint, now time.Duration, u usage) usage {
+	if now >= e.answeringUntil {
+		u = r.asConnections(e, now, u)
+	}
+	// If all services together exceed the workers, each gets its share as if it were alone.
+	if u.total+u.waiting >= u.workers {
+		return u.alone()
+	}
+	return u
 }
 
-func (r *reserve) mayFill(e *endpoint) bool {
-	return !r.hasHung && (r.samples == 0 || r.usualShortage > usually || r.isFanOut && !e.isRejected)
+// asConnections serves programs that have stated their connections as the size. A locked table must leave some to its siblings.
+func (r *reserve) asConnections(e *endpoint, now time.Duration, u usage) usage {
+	if r.hasSibling(e, now) {
+		return u.withParallelCalls()
+	}
+	return u
 }
 
-func (r *reserve) protectsSibling(e *endpoint, now time.Duration, u usage, since time.Duration) bool {
-	return r.hasSibling(e, now) && (r.siblingPromptAt(e) > since+r.slow() || u.own == u.endpoint)
+// share returns the use that must fit the share, and whether the larger share will do. A name that has just been slow
+// does not get the pool's last worker, and a busy one leaves the last of the share to a sibling.
+func (r *reserve) share(e *endpoint, now time.Duration, u usage) (strict usage, mayExtend bool) {
+	isBusy := u.endpoint > 0 || u.own > 0 && now < e.suspectUntil
+	isPrompt := e.isExtended && now < e.promptAt+r.slow()
+	if strict = e.asSuspect(now, u); isBusy && !isPrompt && r.hasSibling(e, now) {
+		strict = strict.withMore(1)
+	}
+	return strict, e.isExtended || !isBusy
 }
 
-func (r *reserve) leavesOne(e *endpoint, now time.Duration) bool {
-	return !r.isAnswering(e, now) && r.hasSibling(e, now)
-}
-
-func (r *reserve) isAnswering(e *endpoint, now time.Duration) bool {
-	return e.isExtended && now < e.promptAt+r.slow()
+// beginShortage returns the name's shortage, and that of its service if no sibling has room either.
+func (r *reserve) beginShortage(e *endpoint, now time.Duration, u usage) (own, shared *shortage) {
+	if e.shortage == nil {
+		e.shortage = &shortage{now, now}
+	}
+	if e.asSuspect(now, u).hasRoom() {
+		return e.shortage, e.shortage
+	}
+	if r.shortage == nil {
+		r.shortage = &shortage{now, now}
+	}
+	return e.shortage, r.shortage
 }
 
 func (r *reserve) hasSibling(e *endpoint, now time.Duration) bool {

@@ -20,12 +20,19 @@ type pooledName struct {
 	answeredAt, waitsSince, overtakenAt time.Duration
 }
 
-func (p *servicePool) admit(n *pooledName, now time.Duration, u usage, r *reserve) admission {
-	if u.endpoint == 0 || (usage{workers: p.size, total: u.own + 1, own: u.endpoint + 1}).hasRoom() {
+// heldConnections are the other calls in flight, whichever request they belong to: to the service, and to the name.
+type heldConnections struct {
+	own, endpoint int64
+}
+
+func (p *servicePool) admit(n *pooledName, now time.Duration, held heldConnections, u usage, r *reserve) admission {
+	connections := usage{workers: p.size, total: held.own, own: held.endpoint}
+	// The next waiting call takes a single free connection, so that does not end the wait.
+	if held.endpoint == 0 || connections.withMore(1).hasRoom() {
 		n.waitsSince, n.overtakenAt = 0, 0
 	}
 	sibling := p.siblingAnsweredAt(n)
-	if sibling == 0 || now >= sibling+promptFor || (usage{workers: p.size, total: u.own, own: u.endpoint}).hasRoom() {
+	if sibling == 0 || now >= sibling+promptFor || connections.hasRoom() {
 		return allowCall
 	}
 	if n.waitsSince = cmp.Or(n.waitsSince, now); sibling >= n.waitsSince+r.slow() {
@@ -33,13 +40,13 @@ func (p *servicePool) admit(n *pooledName, now time.Duration, u usage, r *reserv
 	}
 	patience, deadline := r.patience(), max(n.waitsSince, sibling)+poolSilenceMax
 	isStuck := n.overtakenAt != 0 && sibling >= n.overtakenAt+patience && now < sibling+patience
-	u.total, u.own = u.total+u.ownWaiting, u.own+u.ownWaiting
+	hasWorker := u.hasCall || u.withMore(u.ownWaiting).hasRoom()
 	switch {
 	case now < n.waitsSince+patience:
 		return admission(n.waitsSince + patience)
 	case now >= deadline:
 		return allowCall
-	case isStuck || !u.hasRoom():
+	case isStuck || !hasWorker:
 		return rejectCall
 	default:
 		return admission(deadline)

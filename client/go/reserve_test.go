@@ -14,8 +14,11 @@ type reserveStep struct {
 	Op, Name                                string
 	At, Took, Times                         int64
 	Workers, Own, Others, Siblings, Waiting int64
-	Scoped, Parallel, Size                  int64
+	Scoped, Parallel, Size, Calls           int64
 	OwnWaiting                              int64 `json:"own_waiting"`
+	ScopedWaiting                           int64 `json:"scoped_waiting"`
+	IsScoped                                bool  `json:"is_scoped"`
+	HasCall                                 bool  `json:"has_call"`
 	Known                                   [3]int64
 	Expect                                  any
 }
@@ -23,7 +26,11 @@ type reserveStep struct {
 func (s reserveStep) run(t *testing.T, service *serviceUse, name *poolUse) any {
 	r, e := &service.reserve, &name.endpoint
 	at := time.Duration(s.At) * time.Millisecond
-	u := usage{cmp.Or(s.Workers, 32), s.Own + s.Others, s.Own, s.Own - s.Siblings, s.Waiting, s.OwnWaiting, s.Scoped, s.Parallel}
+	u := usage{
+		cmp.Or(s.Workers, 32), s.Own + s.Others, s.Own, s.Own - s.Siblings, s.Waiting, s.OwnWaiting,
+		s.Scoped, s.ScopedWaiting, s.Parallel, s.IsScoped, s.HasCall,
+	}
+	held := heldConnections{u.own + s.Calls, u.endpoint + s.Calls}
 	switch s.Op {
 	case "admit":
 		return describeAdmission(r.admit(e, at, u))
@@ -33,7 +40,7 @@ func (s reserveStep) run(t *testing.T, service *serviceUse, name *poolUse) any {
 		}
 		return "allow"
 	case "pool_admit":
-		return describeAdmission(service.connections.admit(&name.pooled, at, u, r))
+		return describeAdmission(service.connections.admit(&name.pooled, at, held, u, r))
 	case "pool_size":
 		service.connections.size = s.Size
 	case "pool_answer":

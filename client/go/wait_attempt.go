@@ -60,9 +60,9 @@ func (c *waitingCall) takeWorker(u *poolUse) (hasRoom bool) {
 		queued = 1
 	}
 	u.pool.change(func() {
-		w.attach(u)
+		w.attach(u, c.permit.own.request)
 		w.replaceOuter(1)
-		w.hasEnded, hasRoom = false, u.admitAttempt(queued)
+		w.hasEnded, hasRoom = false, u.admitAttempt(w.request, queued)
 		w.endAdmission(hasRoom)
 	})
 	return hasRoom

@@ -79,7 +79,7 @@ func (q *waitQueue) join(c *waitingCall, refused *refusal) bool {
 			signal(c.isFirst)
 		}
 		c.place = c.lane.calls.PushBack(c.isFirst)
-		c.permit.own.worker.attach(&q.tally.use)
+		c.permit.own.worker.attach(&q.tally.use, c.permit.own.request)
 		q.count(c, 1)
 	})
 	return c.place != nil

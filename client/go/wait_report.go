@@ -61,8 +61,8 @@ func wireWait(wait time.Duration) string {
 
 func (l *link) warnOfWaiters() {
 	p := &l.pool
-	held := p.permitWaiters.Load() + p.total.Load()
-	if p.source == "option" && 4*held > 3*p.workers && !p.hasWarned.Swap(true) {
+	held := p.permitWaiters.Load() + p.heldWorkers()
+	if p.isStated() && 4*held > 3*p.workers && !p.hasWarned.Swap(true) {
 		l.log().Warn(fmt.Sprintf("breakerd: waiting calls hold %d of %d workers; if this process serves requests, shorten the wait",
 			min(held, p.workers), p.workers))
 	}

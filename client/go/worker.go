@@ -11,11 +11,12 @@ import (
 
 // worker is one call's place in a pool.
 type worker struct {
-	use     *poolUse // Nil for the call of a fake.
-	outer   *worker  // That of the guard around the call, for an unrelated name.
-	sibling *worker  // The nearest outer one of the same service.
-	lenders []*slot  // Those of the related guards around the call, the nearest first.
-	slot    *slot    // The one that it has borrowed, or nil.
+	use     *poolUse    // Nil for the call of a fake.
+	request *scope.Call // Nil if it counts as a call without a scope.
+	outer   *worker     // That of the guard around the call, for an unrelated name.
+	sibling *worker     // The nearest outer one of the same service.
+	lenders []*slot     // Those of the related guards around the call, the nearest first.
+	slot    *slot       // The one that it has borrowed, or nil.
 	// The calls inside this one that wait or are in flight. They replace it in the pool's total, and those to the same
 	// service also in that one's count.
 	inner, innerSiblings          int32
@@ -38,22 +39,25 @@ func (p *permitState) outerWorker() *worker {
 }
 
 // take waits for room in the pool. It returns a *RejectedError, or the context's error, if it gets none.
-func (w *worker) take(ctx context.Context, t *tally) error {
+func (w *worker) take(ctx context.Context, t *tally, request *scope.Call) error {
 	u, isAllowed := &t.use, false
 	var call *waiter
 	var place *list.Element
 	u.pool.change(func() {
-		w.attach(u)
+		w.attach(u, request)
 		w.replaceOuter(1)
-		// An inner call does not queue behind others, which would take the worker of its outer guard.
-		if u.service.waiting == 0 || w.outer != nil {
-			if verdict := u.admit(0); verdict == allowCall || verdict == rejectCall {
-				isAllowed = verdict == allowCall
-				w.endAdmission(isAllowed)
-				return
-			}
+		verdict := u.admit(w.request, 0)
+		if isAllowed = verdict == allowCall; isAllowed {
+			w.endAdmission(true)
+			u.serveRequest(w.request)
+			return
 		}
-		call = &waiter{w, scope.Identity(ctx), make(chan bool, 1)}
+		// Earlier calls are rejected first. An inner call does not queue for that, or it would lose its outer guard's worker.
+		if verdict == rejectCall && (u.service.waiting == 0 || w.outer != nil) {
+			w.endAdmission(false)
+			return
+		}
+		call = &waiter{w, make(chan bool, 1)}
 		place = u.enqueue(call)
 	})
 	if call != nil && len(call.isAllowed) > 0 {
@@ -79,11 +83,11 @@ func (w *worker) take(ctx context.Context, t *tally) error {
 }
 
 // takeHonoured takes a worker even if it is reserved. It returns false if a parallel call has the outer guard's slot.
-func (w *worker) takeHonoured(t *tally) (isTaken bool) {
+func (w *worker) takeHonoured(t *tally, request *scope.Call) (isTaken bool) {
 	t.use.pool.change(func() {
 		s := w.lender()
 		if isTaken = !s.isScarce() || !s.isLent; isTaken {
-			w.attach(&t.use)
+			w.attach(&t.use, request)
 			w.replaceOuter(1)
 			w.endAdmission(true)
 		}
@@ -94,7 +98,7 @@ func (w *worker) takeHonoured(t *tally) (isTaken bool) {
 func (t *tally) poolRejection() *RejectedError {
 	u := &t.use
 	u.pool.mutex.Lock()
-	held, size, unit := u.pool.total.Load(), u.pool.workers, "workers"
+	held, size, unit := u.pool.heldWorkers(), u.pool.workers, "workers"
 	if connections := u.service.connections.size; u.pooled.waitsSince != 0 {
 		held, size, unit = min(u.held.Load(), connections), connections, "connections"
 	}
@@ -173,7 +177,7 @@ func (w *worker) end(call ended) {
 		w.replaceOuter(1) // The rule must not see the outer guard as another call.
 		w.setHeld(false)
 		if call.took != 0 && call.Result != Cancelled {
-			w.use.recordEnd(call)
+			w.use.recordEnd(w.request, call)
 		}
 		w.replaceOuter(-1)
 		borrowed, w.slot = w.slot, nil
@@ -192,8 +196,11 @@ func (w *worker) returnSlot() {
 }
 
 // attach needs the pool's mutex, as do the methods below.
-func (w *worker) attach(u *poolUse) {
-	w.use = u
+func (w *worker) attach(u *poolUse, request *scope.Call) {
+	// An ample pool of the default size saves the cost of counting by request.
+	if w.use, w.request = u, nil; request != nil && (u.pool.isStated() || !u.isAmple(u.pool.total.Load())) {
+		w.request = request
+	}
 	for w.sibling = w.outer; w.sibling != nil && w.sibling.use.service != u.service; {
 		w.sibling = w.sibling.outer
 	}
@@ -225,29 +232,39 @@ func (w *worker) setHeld(isHeld bool) {
 	if w.isHeld = isHeld; isHeld {
 		change = 1
 	}
-	if w.use.addHeld(change); w.inner == 0 {
-		w.use.pool.total.Add(change)
+	w.use.addHeld(change)
+	w.request.Count(scope.Counts{InFlight: change}, &w.use.scopes)
+	if w.inner == 0 {
+		w.countInPool(change)
 	}
 	if w.slot.countsFor(w.use) {
 		w.use.idleSlots -= change
 	}
 	if w.innerSiblings > 0 {
 		w.use.service.rest.Add(-change)
+	} else {
+		w.request.Count(scope.Counts{InFlight: change}, &w.use.service.scopes)
 	}
 	w.replaceOuter(int32(change))
+}
+
+func (w *worker) countInPool(change int64) {
+	w.use.pool.total.Add(change)
+	w.request.Count(scope.Counts{InFlight: change}, &w.use.pool.scopes)
 }
 
 // replaceOuter adds this call to the inner ones of the guards around it, or removes it.
 func (w *worker) replaceOuter(change int32) {
 	if outer := w.outer; outer != nil {
 		if outer.isHeld && min(outer.inner, outer.inner+change) == 0 {
-			w.use.pool.total.Add(int64(-change))
+			outer.countInPool(int64(-change))
 		}
 		outer.inner += change
 	}
 	if outer := w.sibling; outer != nil {
 		if outer.isHeld && min(outer.innerSiblings, outer.innerSiblings+change) == 0 {
 			w.use.service.rest.Add(int64(-change))
+			outer.request.Count(scope.Counts{InFlight: int64(-change)}, &w.use.service.scopes)
 		}
 		outer.innerSiblings += change
 	}

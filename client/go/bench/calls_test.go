@@ -26,6 +26,25 @@ func BenchmarkBreakerd(b *testing.B) {
 	}
 }
 
+// BenchmarkRequest makes each call in a new request scope. Only a stated size needs exact counts of those.
+func BenchmarkRequest(b *testing.B) {
+	for _, workers := range []int{0, 1000} {
+		b.Run(fmt.Sprint("workers=", workers), func(b *testing.B) {
+			client := breakerd.New(breakerd.Options{Workers: workers})
+			defer client.Close()
+			service, ctx := client.Service("bench"), context.Background()
+			b.RunParallel(func(calls *testing.PB) {
+				for calls.Next() {
+					_, _ = breakerd.Do(breakerd.WithRequest(ctx), service, func(context.Context) (int, error) { return 1, nil })
+				}
+			})
+			if !client.Flush() || client.Counters() != (breakerd.Counters{}) {
+				b.Fatal("the agent did not count every call:", client.Counters())
+			}
+		})
+	}
+}
+
 func BenchmarkChoose(b *testing.B) {
 	for _, length := range []int{12, 1000} {
 		b.Run(fmt.Sprint(length), func(b *testing.B) {

@@ -48,7 +48,9 @@ func (a *application) run(words []string) (answer any) {
 	case "choose":
 		answer = a.choose(words[1], strings.Split(words[2], ","), strings.Split(words[3], ","), words[4], number)
 	case "burst":
-		answer = a.burst(words[1], number)
+		answer = a.start(a.service(words[1]), load{requests: number, calls: 1})
+	case "requests":
+		answer = a.start(a.service(words[1]), parseLoad(words[2:]))
 	case "queue":
 		calls, _ := strconv.Atoi(words[2])
 		a.queue(a.service(words[1]).WithWait(time.Duration(number)*time.Millisecond), calls, words[3])
@@ -165,24 +167,6 @@ func act(action string) error {
 		time.Sleep(200 * time.Millisecond)
 	}
 	return nil
-}
-
-func (a *application) burst(name string, calls int) (started int) {
-	decisions := make(chan int)
-	a.held.Add(calls)
-	for range calls {
-		go func() {
-			defer a.held.Done()
-			hold := func(context.Context) (any, error) { decisions <- 1; return <-a.released, nil }
-			if _, err := breakerd.Do(context.Background(), a.service(name), hold); err != nil {
-				decisions <- 0
-			}
-		}()
-	}
-	for range calls {
-		started += <-decisions
-	}
-	return started
 }
 
 func (a *application) queue(service *breakerd.Service, calls int, label string) {

@@ -1,4 +1,5 @@
 // Package scope records which services have answered a request, so that the agent can let that request finish.
+// It also counts the calls of each request for the pool.
 package scope
 
 import (
@@ -24,6 +25,7 @@ type scope struct {
 
 	mutex   sync.Mutex
 	records map[key]*record
+	counts  *countTable // Nil until a pool counts one of its calls.
 }
 
 type key struct {
@@ -53,14 +55,6 @@ func Serve(ctx context.Context, request any) (scoped context.Context, end func()
 	}
 	done := make(chan struct{})
 	return context.WithValue(ctx, contextKey{}, &scope{done: done, request: request}), func() { close(done) }
-}
-
-// Identity returns a comparable value for the live scope, or nil without one.
-func Identity(ctx context.Context) any {
-	if s := liveIn(ctx); s != nil {
-		return s
-	}
-	return nil
 }
 
 func liveIn(ctx context.Context) *scope {
