@@ -1,27 +1,32 @@
 // Compares a successful call through each breaker. It needs a running agent with the default policy.
-// The row "signal" is breakerd with the caller's own signal.
+// The row "signal" is breakerd with the caller's own signal. In "request" and "sized", each call has a request scope,
+// and "sized" states the workers, which makes the pool count by request.
 //
 // Each breaker runs in a process of its own, because AsyncLocalStorage slows all promises of a process before Node 24.
 
 import { execFileSync } from "node:child_process";
 import { setImmediate as nextTurn } from "node:timers/promises";
 
-import { Client } from "breakerd";
+import { Client, withRequest } from "breakerd";
 import { circuitBreaker, ConsecutiveBreaker, handleAll } from "cockatiel";
 import Opossum from "opossum";
 
 const work = async () => 1;
 
-function guarded(options) {
-  const client = new Client();
+function guarded(options, workers) {
+  const client = new Client({ workers });
   const service = client.service("bench");
   process.on("exit", () => (process.exitCode = client.counters.unguarded + client.counters.outcomesLost && 1));
   return () => service.guard(work, options);
 }
 
+const inRequest = (call) => () => withRequest(call);
+
 const breakers = {
   breakerd: () => guarded(),
   signal: () => guarded({ signal: new AbortController().signal }),
+  request: () => inRequest(guarded()),
+  sized: () => inRequest(guarded(undefined, 1000)),
   cockatiel() {
     const breaker = circuitBreaker(handleAll, { halfOpenAfter: 10_000, breaker: new ConsecutiveBreaker(10) });
     return () => breaker.execute(work);

@@ -23,9 +23,10 @@ export interface ClientOptions extends WaitOptions {
   /** Decides calls while no agent answers. By default, they are all allowed. */
   readonly localBreaker?: boolean | LocalBreakerOptions | undefined;
   /**
-   * The size of the smallest pool that requests share, such as 32 handlers, up to 1,000,000. Slow calls
-   * cannot take the last ones. Each client has a pool of its own. The default is `$BREAKERD_WORKERS`. Without a size,
-   * the pool has 10,000 workers and the agent limits hangs. An invalid option throws a `RangeError`.
+   * The requests that the program serves at once, such as its threads, up to 1,000,000. Slow calls cannot take the
+   * last ones. The calls of one request scope hold one worker. A connection pool belongs in a service's `pool`. Each
+   * client has a pool of its own. The default is `$BREAKERD_WORKERS`. Without a size, the pool has 10,000 workers and
+   * the agent limits hangs. An invalid option throws a `RangeError`.
    *
    * A call without room waits briefly, or until its `signal` is aborted, and may be rejected with the code `pool_full`.
    */

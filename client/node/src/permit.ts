@@ -92,6 +92,7 @@ export class PlainCall {
   ) {
     this.mayContinue = this.scope?.countCall(agent, grant.ledger.name) ?? false;
     this.attempt = grant.ledger.history.retries.beginAttempt();
+    if (this.scope) grant.worker?.joinRequest(this.scope);
   }
 
   static begin(agent: Agent, service: string): PlainCall | undefined {
@@ -152,7 +153,7 @@ export class Permit implements Caller {
   private slot: Slot | undefined;
   /** Those of the related guards around it, the nearest first. */
   private lenders = NO_SLOTS;
-  private scope: Scope | undefined;
+  scope: Scope | undefined;
   /** Whether it is among the calls that may continue its request. */
   private mayContinue = false;
   private attempt: Attempt | undefined;

@@ -6,11 +6,11 @@ import { inspect } from "node:util";
 import type { Log } from "./log";
 import type { Outcome } from "./outcome";
 import { SERVICES_MAX } from "./protocol";
-import { type Admission, Endpoint, Reserve, type Usage } from "./reserve";
-import { Scope } from "./scope";
+import { type Admission, Endpoint, Reserve } from "./reserve";
+import type { Usage } from "./reserve-usage";
+import { Level, NO_CALLS, type ScopeCalls } from "./scope-calls";
 import { PooledName, ServicePool } from "./service-pool";
 import { clearTimeout, setTimeout } from "./timers";
-import { WaitingRequests } from "./waiting-requests";
 
 const WORKERS_DEFAULT = 10_000;
 const WORKERS_MAX = 1_000_000;
@@ -26,6 +26,7 @@ export class Pool {
   readonly source: "option" | "default";
   total = 0;
   waiting = 0;
+  readonly scopes = new Level();
   /** The calls in all wait queues. */
   permitWaiters = 0;
   /** An agent that cannot state a mode protects the pool by itself. */
@@ -43,6 +44,11 @@ export class Pool {
     const stated = statedSize(option, log);
     this.workers = stated ?? WORKERS_DEFAULT;
     this.source = stated ? "option" : "default";
+  }
+
+  /** The requests that have a call in flight. */
+  get heldWorkers(): number {
+    return this.scopes.otherHolders(this.total, NO_CALLS);
   }
 
   /** For a service without limits from the agent. */
@@ -74,7 +80,7 @@ export class Pool {
   }
 
   warnOfWaiters(): void {
-    const held = Math.min(this.total + this.permitWaiters, this.workers);
+    const held = Math.min(this.heldWorkers + this.permitWaiters, this.workers);
     if (this.source !== "option" || 4 * held <= 3 * this.workers) return;
     const advice = "if this process serves requests, shorten `waitMs`";
     this.log.warn(
@@ -108,7 +114,7 @@ export class Pool {
 class ServiceUse {
   readonly reserve = new Reserve();
   readonly connections = new ServicePool(this.reserve);
-  readonly requests = new WaitingRequests();
+  readonly scopes = new Level();
   names = 0;
   held = 0;
   waiting = 0;
@@ -126,13 +132,14 @@ export class PoolUse {
   maxConcurrent = 0;
   rejected = 0;
   reportedAt = -Infinity;
+  readonly scopes = new Level();
   private wouldReject = 0;
   private reportsOwed = 0;
   private hasAnswered = false;
   private readonly endpoint = new Endpoint();
   private readonly pooled = new PooledName();
   /** In the order of their arrival. */
-  private readonly waiters = new Map<Waiter, Scope | undefined>();
+  private readonly waiters = new Map<Waiter, ScopeCalls | undefined>();
 
   constructor(
     readonly pool: Pool,
@@ -145,10 +152,15 @@ export class PoolUse {
     return !isHalfFull && this.hasAnswered && !this.isShort && this.service.connections.size === 0;
   }
 
+  /** An ample pool of the default size saves the cost of counting by request. */
+  get countsRequests(): boolean {
+    return this.pool.source === "option" || !this.isAmple;
+  }
+
   /** Describes the use of the pool that has no room. */
   get fullness(): string {
     const { size } = this.service.connections;
-    if (this.pooled.waitsSince === undefined) return `${this.pool.total} of ${this.pool.workers} workers`;
+    if (this.pooled.waitsSince === undefined) return `${this.pool.heldWorkers} of ${this.pool.workers} workers`;
     return `${Math.min(this.held, size)} of ${size} connections`;
   }
 
@@ -160,32 +172,50 @@ export class PoolUse {
     return this.service.reserve.shortage !== undefined || this.endpoint.shortage !== undefined;
   }
 
-  private usage(queued: 0 | 1): Usage {
-    const { pool, service } = this;
+  /** Leaves out the request of a call. `queued` is 1 if the reserve holds that call. */
+  private usage(request: ScopeCalls | undefined, queued: 0 | 1): Usage {
+    const { pool, service, scopes } = this;
+    const inPool = request?.at(pool.scopes) ?? NO_CALLS;
+    const inService = request?.at(service.scopes) ?? NO_CALLS;
+    const inName = request?.at(scopes) ?? NO_CALLS;
+    // A scoped call is left out with its scope.
+    const self = request ? 0 : queued;
+    const endpoint = scopes.otherHolders(this.held, inName);
     return {
       workers: pool.workers,
-      total: pool.total,
-      own: service.held,
-      endpoint: this.held,
-      waiting: pool.waiting - queued,
-      ownWaiting: service.waiting - queued,
-      scoped: service.requests.scoped,
-      parallel: service.requests.parallel,
+      total: pool.scopes.otherHolders(pool.total, inPool),
+      own: service.scopes.otherHolders(service.held, inService),
+      endpoint,
+      waiting: pool.scopes.otherWaiters(pool.waiting - self, inPool),
+      ownWaiting: service.scopes.otherWaiters(service.waiting - self, inService),
+      scoped: service.scopes.holding - inService.holds,
+      scopedWaiting: service.scopes.waiting - inService.waits,
+      parallel: service.connections.size > 0 ? 0 : this.held - inName.inFlight - endpoint,
+      isScoped: request !== undefined,
+      hasCall: inName.inFlight > 0,
     };
   }
 
+  /** Changes the calls of a request at all levels. */
+  countRequest(request: ScopeCalls | undefined, inFlight: number, waiting: number): void {
+    request?.count(this.pool.scopes, inFlight, waiting);
+    request?.count(this.service.scopes, inFlight, waiting);
+    request?.count(this.scopes, inFlight, waiting);
+  }
+
   /** Decides a call without a wait. `queued` is 1 if the reserve already holds it. */
-  admit(queued: 0 | 1): Admission {
+  admit(request: ScopeCalls | undefined, queued: 0 | 1): Admission {
     if (this.isAmple) return "allow";
-    return this.applyRule({ ...this.usage(queued), total: this.pool.total + this.pool.permitWaiters }, false);
+    const usage = this.usage(request, queued);
+    return this.applyRule({ ...usage, total: usage.total + this.pool.permitWaiters }, false);
   }
 
   /** Decides a call with a wait. The other waiters do not count as calls in flight, or they would block each other. */
-  admitAttempt(queued: 0 | 1): boolean {
+  admitAttempt(request: ScopeCalls | undefined, queued: 0 | 1): boolean {
     if (this.isAmple) return true;
-    const usage = this.usage(queued);
-    const waiting = usage.waiting + this.pool.permitWaiters;
-    const ownWaiting = usage.ownWaiting + this.service.permitWaiters;
+    const usage = this.usage(request, 0);
+    const waiting = usage.waiting + this.pool.permitWaiters - queued;
+    const ownWaiting = usage.ownWaiting + this.service.permitWaiters - queued;
     return this.applyRule({ ...usage, waiting, ownWaiting }, queued > 0) === "allow";
   }
 
@@ -202,17 +232,17 @@ export class PoolUse {
     if (agentDue !== undefined) return agentDue;
     const mode = this.mode ?? this.pool.defaultMode(this.service);
     if (mode !== "enforce" && mode !== "shadow") return "allow";
-    const pooled = this.service.connections.admit(this.pooled, now, usage);
+    const held = { own: this.service.held, endpoint: this.held };
+    const pooled = this.service.connections.admit(this.pooled, now, held, usage);
     const admission = pooled === "allow" ? reserve.admit(this.endpoint, now, usage) : pooled;
     if (mode === "enforce") return admission;
     if (admission === "reject" && !isRepeated) this.wouldReject++;
     return "allow";
   }
 
-  enqueue(waiter: Waiter): void {
-    const request = Scope.here();
+  enqueue(waiter: Waiter, request: ScopeCalls | undefined): void {
     this.waiters.set(waiter, request);
-    this.service.requests.count(request, 1);
+    this.countRequest(request, 0, 1);
     this.service.waiting++;
     this.pool.waiting++;
     this.pool.queued.add(this);
@@ -220,7 +250,7 @@ export class PoolUse {
 
   /** Returns whether the call was still waiting. */
   dequeue(waiter: Waiter): boolean {
-    this.service.requests.count(this.waiters.get(waiter), -1);
+    this.countRequest(this.waiters.get(waiter), 0, -1);
     if (!this.waiters.delete(waiter)) return false;
     this.service.waiting--;
     this.pool.waiting--;
@@ -229,24 +259,40 @@ export class PoolUse {
 
   /** Decides the first waiting call, or returns until when it waits. */
   serveFirst(): number | undefined {
-    const [waiter] = this.waiters.keys();
-    if (!waiter) return undefined;
-    const admission = this.admit(1);
+    const [first] = this.waiters;
+    if (!first) return undefined;
+    const admission = this.decide(...first);
+    if (admission === "allow") this.serveRequest(first[1]);
+    return typeof admission === "number" ? admission : undefined;
+  }
+
+  /** Decides the waiting calls of a request that has got a worker, so that it does not wait behind others. */
+  serveRequest(request: ScopeCalls | undefined): void {
+    if (!request?.at(this.scopes).waiting) return;
+    for (const [waiter, owner] of this.waiters) {
+      if (owner !== request) continue;
+      if (this.decide(waiter, request) !== "allow" || request.at(this.scopes).waiting === 0) return;
+    }
+  }
+
+  /** Removes a waiting call from the queue, unless it has to wait on. */
+  private decide(waiter: Waiter, request: ScopeCalls | undefined): Admission {
+    const admission = this.admit(request, 1);
     if (typeof admission === "number") return admission;
     this.dequeue(waiter);
     waiter(admission === "allow");
-    return undefined;
+    return admission;
   }
 
   recordSent(): void {
     if (this.isShort) this.service.reserve.recordSent(this.endpoint, performance.now());
   }
 
-  recordEnd({ result }: Outcome, tookMs: number): void {
+  recordEnd(request: ScopeCalls | undefined, { result }: Outcome, tookMs: number): void {
     const isAnswer = result === "success" || result === "ignored";
     this.hasAnswered ||= isAnswer;
     const now = performance.now();
-    this.service.reserve.recordEnd(this.endpoint, now, this.usage(0), isAnswer, tookMs);
+    this.service.reserve.recordEnd(this.endpoint, now, this.usage(request, 0), isAnswer, tookMs);
     if (isAnswer) this.service.connections.recordAnswer(this.pooled, now, tookMs);
   }
 

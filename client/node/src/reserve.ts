@@ -1,7 +1,17 @@
 // A port of client/src/reserve.rs, which specifies the rule and explains the fields and constants.
 
-const SHARE = 3;
-const EXTENDED_SHARE = 7;
+import { Queue } from "./reserve-queue";
+import {
+  alone,
+  hasExtendedRoom,
+  hasRoom,
+  isCrowded,
+  type Usage,
+  withMore,
+  withoutBackground,
+  withParallelCalls,
+} from "./reserve-usage";
+
 const USUALLY = 1 / 3;
 const PATIENCE_MIN_MS = 750;
 const PATIENCE_FACTOR = 4;
@@ -13,23 +23,8 @@ const FIRST_SAMPLES = 20;
 const LEARNING_PAUSE_MS = 10_000;
 const AGENT_WAIT_MS = 250;
 export const PROMPT_FOR_MS = 60_000;
-const BURST_MIN_MS = 20;
-const QUIET_GAPS = 20;
-const GAPS_PER_CALL = 3;
 const MILLION = 1e6;
 export const NEVER = -Infinity;
-
-/** The use of a pool, without the call that asks or has just ended. */
-export interface Usage {
-  readonly workers: number;
-  readonly total: number;
-  readonly own: number;
-  readonly endpoint: number;
-  readonly waiting: number;
-  readonly ownWaiting: number;
-  readonly scoped: number;
-  readonly parallel: number;
-}
 
 /** A number is the time until which the call waits. */
 export type Admission = "allow" | "reject" | number;
@@ -37,12 +32,10 @@ export type Admission = "allow" | "reject" | number;
 /** What the agent keeps for later processes. */
 type Learned = readonly [samples: number, latencyMicros: number, shortagePpm: number];
 
-interface Queue {
-  readonly since: number;
-  peak: number;
-  settlesAt: number;
-  gapMin: number;
-  early?: number | undefined;
+/** What is known of more requests than workers. */
+interface Crowd {
+  isOvertaken: boolean;
+  isFanOut: boolean;
 }
 
 interface Shortage {
@@ -56,8 +49,25 @@ export class Endpoint {
   promptAt = NEVER;
   suspectUntil = 0;
   isExtended = false;
+  answeredAt = 0;
+  answeringUntil = 0;
   isRejected = false;
   shortage: Shortage | undefined;
+  crowd: Crowd | undefined;
+  scopedCrowd: Crowd | undefined;
+
+  get hasCrowd(): boolean {
+    return this.crowd !== undefined || this.scopedCrowd !== undefined;
+  }
+
+  asSuspect(now: number, usage: Usage): Usage {
+    return now < this.suspectUntil ? { ...usage, own: Math.max(usage.own, 1) } : usage;
+  }
+
+  reviewCrowds(usage: Usage): void {
+    if (this.hasCrowd && hasRoom(alone(usage)) && usage.ownWaiting === 0 && !this.shortage)
+      this.crowd = this.scopedCrowd = undefined;
+  }
 }
 
 /** What one pool knows about one service, with all names below it. */
@@ -71,7 +81,6 @@ export class Reserve {
   private firstUntil = 0;
   private agentDue: number | undefined;
   private hasHung = false;
-  private isFanOut = false;
   private queue: Queue | undefined;
   private promptAt: readonly [number, number] = [NEVER, NEVER];
 
@@ -93,43 +102,29 @@ export class Reserve {
 
   /** Returns until when a call waits for the agent's first reply. */
   awaitsAgent(now: number, usage: Usage): number | undefined {
-    if (this.samples > 0 || hasRoom(usage)) return undefined;
+    if (this.samples > 0 || hasRoom(usage) || usage.hasCall) return undefined;
     this.agentDue ??= now + AGENT_WAIT_MS;
     return now < this.agentDue ? this.agentDue : undefined;
   }
 
   admit(endpoint: Endpoint, now: number, usage: Usage): Admission {
-    const { patience } = this;
-    const isOverdue = now >= (this.shortage?.since ?? Infinity) + patience;
-    const queue = this.trackQueue(endpoint, now, usage);
-    const isWide = width(usage) >= usage.workers;
-    const begins = isWide && !isOverdue && this.isBurst(endpoint, now, usage, queue);
-    this.isFanOut = begins || (this.isFanOut && !hasRoom(alone(usage)));
-    const hasAnswered = this.isAnswering(endpoint, now) && endpoint.promptAt > queue.since + this.slow;
-    const exceedsPool = (queue.peak > 0 || usage.scoped > 0) && usage.own + usage.ownWaiting >= usage.workers;
-    if (exceedsPool && hasAnswered) return "allow";
-    if (usage.total + usage.waiting >= usage.workers) usage = alone(usage);
-    const isSuspect = now < endpoint.suspectUntil;
-    const isBusy = usage.endpoint > 0 || (usage.own > 0 && isSuspect);
-    if (isSuspect) usage = { ...usage, own: Math.max(usage.own, 1) };
-    const strict = isBusy && this.leavesOne(endpoint, now) ? withOneMore(usage) : usage;
-    const mayFill = this.mayFill(endpoint);
-    if (hasRoom(strict) || mayFill || ((endpoint.isExtended || !isBusy) && hasExtendedRoom(strict))) return "allow";
-    const own = (endpoint.shortage ??= { since: now, lastSent: now });
-    const shared = hasRoom(usage) ? own : (this.shortage ??= { since: now, lastSent: now });
-    const since = Math.min(own.since, shared.since);
-    const deadline = since + patience;
-    if (now < deadline && usage.own + usage.ownWaiting >= usage.workers) {
-      queue.early = now < queue.since + SLOW_MIN_MS ? usage.ownWaiting : (queue.early ?? 0);
-    }
+    // Its request holds a worker already.
+    if (usage.hasCall) return "allow";
+    const queue = this.followQueue(endpoint, now, usage);
+    usage = withoutBackground(usage);
+    // A reserve would only slow down a batch job or a crowd.
+    if (this.passesInCrowd(endpoint, now, usage, queue) || this.mayFill) return "allow";
+    // Within its share, it leaves workers to the others.
+    usage = this.count(endpoint, now, usage);
+    const { strict, mayExtend } = this.share(endpoint, now, usage);
+    if (hasRoom(strict) || (mayExtend && hasExtendedRoom(strict))) return "allow";
+    // A pause costs no call.
+    const shortages = this.beginShortage(endpoint, now, usage);
+    const deadline = Math.min(shortages[0].since, shortages[1].since) + this.patience;
     if (now < deadline) return now < queue.settlesAt ? Math.min(queue.settlesAt, deadline) : deadline;
-    if (queue.early !== undefined) {
-      this.isFanOut ||= queue.early * 2 > usage.ownWaiting || !this.protectsSibling(endpoint, now, usage, since);
-      queue.early = undefined;
-      if (this.mayFill(endpoint)) return "allow";
-    }
+    // A probe notices a recovery while the earlier calls are stuck.
     endpoint.isExtended = false;
-    if (hasExtendedRoom(strict) && now >= Math.max(probeDue(own, patience), probeDue(shared, patience))) return "allow";
+    if (hasExtendedRoom(strict) && shortages.every((each) => now >= probeDue(each, this.patience))) return "allow";
     this.nextSampleAt = now + LEARNING_PAUSE_MS;
     endpoint.isRejected = true;
     return "reject";
@@ -142,9 +137,9 @@ export class Reserve {
   }
 
   recordEnd(endpoint: Endpoint, now: number, usage: Usage, isAnswer: boolean, took: number): void {
-    this.isFanOut &&= !hasRoom(alone(usage));
-    const isShort = this.shortage !== undefined || !hasRoom(usage);
-    const fillsPool = isShort && !this.isFanOut && !this.queue?.peak;
+    endpoint.reviewCrowds(usage);
+    const isShort = this.shortage !== undefined || !hasRoom(this.asConnections(endpoint, now, usage));
+    const fillsPool = !endpoint.hasCrowd && !this.queue?.peak && (usage.parallel > 0 ? !hasRoom(usage) : isShort);
     const isFirst = isAnswer && this.samples < FIRST_SAMPLES && this.nextSampleAt <= now + SAMPLE_EVERY_MS;
     if (isFirst) this.firstUntil = now;
     if (isFirst || (isAnswer && Math.max(now - took, 0) < this.firstUntil)) this.learn(now, took, fillsPool);
@@ -154,8 +149,17 @@ export class Reserve {
     const isSlow = this.hasHung || endpoint.recent > slow;
     if (isAnswer && now >= this.nextSampleAt && !(isSlow && isShort)) this.learn(now, Math.min(took, slow), fillsPool);
     endpoint.suspectUntil = isSlow ? now + took : 0;
+    const isNeeded = isShort || endpoint.shortage !== undefined;
+    if (isAnswer) {
+      endpoint.answeredAt = now;
+      // Longer calls may be queueing for connections, and take them from the siblings.
+      endpoint.answeringUntil = isNeeded && took <= this.patience * 2 ? now + Math.max(took, slow) : 0;
+    }
+    // A crowd of slow calls has been served, so the next one may wait again.
+    if (isAnswer && endpoint.hasCrowd && !endpoint.isRejected && usage.own + usage.ownWaiting === 0)
+      this.shortage = endpoint.shortage = endpoint.crowd = endpoint.scopedCrowd = undefined;
     if (!isSlow && took <= slow) {
-      endpoint.isExtended = isShort || endpoint.shortage !== undefined;
+      endpoint.isExtended = isNeeded;
       this.shortage = endpoint.shortage = undefined;
       endpoint.isRejected = false;
       this.promptAt = [now, this.siblingPromptAt(endpoint)];
@@ -173,44 +177,68 @@ export class Reserve {
     return Math.max(this.usual * PATIENCE_FACTOR, PATIENCE_MIN_MS);
   }
 
-  private trackQueue(endpoint: Endpoint, now: number, usage: Usage): Queue {
+  /** Whether the service usually fills the pool or has not answered yet, unless a call has just failed slowly. */
+  private get mayFill(): boolean {
+    return !this.hasHung && (this.samples === 0 || this.usualShortage > USUALLY);
+  }
+
+  private followQueue(endpoint: Endpoint, now: number, usage: Usage): Queue {
+    endpoint.reviewCrowds(usage);
     const isEmpty = usage.own < usage.workers && usage.ownWaiting === 0;
-    if (isEmpty && !this.shortage && !endpoint.shortage) this.queue = undefined;
-    const queue = (this.queue ??= { since: now, peak: 0, settlesAt: 0, gapMin: Infinity });
-    const calls = width(usage);
-    if (unscoped(usage) > 0 && calls >= usage.workers && calls > queue.peak) {
-      const gap = (now - queue.since + BURST_MIN_MS) / unscoped(usage);
-      queue.gapMin = Math.min(queue.gapMin, gap);
-      const delayed = queue.peak > 0 ? queue.settlesAt + queue.gapMin * GAPS_PER_CALL * (calls - queue.peak) : Infinity;
-      [queue.peak, queue.settlesAt] = [calls, Math.min(now + gap * QUIET_GAPS, delayed)];
-    }
-    return queue;
+    if (!this.queue || (isEmpty && !this.shortage && !endpoint.shortage)) this.queue = new Queue(now);
+    this.queue.follow(now, usage);
+    return this.queue;
   }
 
-  private isBurst(endpoint: Endpoint, now: number, usage: Usage, queue: Queue): boolean {
-    const isOnlyName = usage.own === usage.endpoint && !this.hasSibling(endpoint, now);
-    const hasSettled =
-      queue.peak > 0 ? queue.settlesAt <= Math.min(now, queue.since + this.patience) : usage.scoped === 0;
-    const isParallel = usage.parallel > 0 && width(usage) - unscoped(usage) >= usage.workers;
-    return (isOnlyName && now < queue.since + this.slow) || hasSettled || isParallel;
+  /**
+   * In a crowd, the size may be that of a connection pool. So a name that does not answer leaves room to a healthy
+   * sibling, unless its calls are a fan-out, which ends by itself.
+   */
+  private passesInCrowd(endpoint: Endpoint, now: number, usage: Usage, queue: Queue): boolean {
+    const kind = usage.isScoped ? "scopedCrowd" : "crowd";
+    if (endpoint.isRejected || (!endpoint[kind] && !isCrowded(usage))) return false;
+    const crowd = (endpoint[kind] ??= { isOvertaken: false, isFanOut: false });
+    const since = Math.min(this.shortage?.since ?? now, endpoint.shortage?.since ?? now);
+    crowd.isOvertaken ||= this.siblingPromptAt(endpoint) > since + this.slow;
+    crowd.isFanOut ||= !usage.isScoped && queue.hasSettled(now, usage, this.patience);
+
+    // The first answers may belong to calls from before a lock.
+    const isAnswering = now < endpoint.answeringUntil && endpoint.answeredAt > queue.since + this.slow;
+    const areSiblingsStuck = now >= since + this.patience && usage.own > usage.endpoint;
+    const hasHealthySibling = crowd.isOvertaken || (this.hasSibling(endpoint, now) && !areSiblingsStuck);
+    return isAnswering || (!this.hasHung && (crowd.isFanOut || !hasHealthySibling));
   }
 
-  private mayFill(endpoint: Endpoint): boolean {
-    const fansOut = this.isFanOut && !endpoint.isRejected;
-    return !this.hasHung && (this.samples === 0 || this.usualShortage > USUALLY || fansOut);
+  /** Returns the use that counts against a name. */
+  private count(endpoint: Endpoint, now: number, usage: Usage): Usage {
+    if (now >= endpoint.answeringUntil) usage = this.asConnections(endpoint, now, usage);
+    // If all services together exceed the workers, each gets its share as if it were alone.
+    return usage.total + usage.waiting >= usage.workers ? alone(usage) : usage;
   }
 
-  private protectsSibling(endpoint: Endpoint, now: number, usage: Usage, since: number): boolean {
-    const hasAnswered = this.siblingPromptAt(endpoint) > since + this.slow;
-    return this.hasSibling(endpoint, now) && (hasAnswered || usage.own === usage.endpoint);
+  /** Programs have stated their connections as the size. A locked table must then leave some to its siblings. */
+  private asConnections(endpoint: Endpoint, now: number, usage: Usage): Usage {
+    return this.hasSibling(endpoint, now) ? withParallelCalls(usage) : usage;
   }
 
-  private leavesOne(endpoint: Endpoint, now: number): boolean {
-    return !this.isAnswering(endpoint, now) && this.hasSibling(endpoint, now);
+  /**
+   * Returns the use that must fit the share, and whether the larger share will do. A name that has just been slow does
+   * not get the pool's last worker, and a busy one leaves the last of the share to a sibling.
+   */
+  private share(endpoint: Endpoint, now: number, usage: Usage): { strict: Usage; mayExtend: boolean } {
+    const isBusy = usage.endpoint > 0 || (usage.own > 0 && now < endpoint.suspectUntil);
+    const isPrompt = endpoint.isExtended && now < endpoint.promptAt + this.slow;
+    const leavesOne = isBusy && !isPrompt && this.hasSibling(endpoint, now);
+    return {
+      strict: withMore(endpoint.asSuspect(now, usage), Number(leavesOne)),
+      mayExtend: endpoint.isExtended || !isBusy,
+    };
   }
 
-  private isAnswering(endpoint: Endpoint, now: number): boolean {
-    return endpoint.isExtended && now < endpoint.promptAt + this.slow;
+  /** Returns the name's shortage, and that of its service if no sibling has room either. */
+  private beginShortage(endpoint: Endpoint, now: number, usage: Usage): readonly [Shortage, Shortage] {
+    const own = (endpoint.shortage ??= { since: now, lastSent: now });
+    return [own, hasRoom(endpoint.asSuspect(now, usage)) ? own : (this.shortage ??= { since: now, lastSent: now })];
   }
 
   private hasSibling(endpoint: Endpoint, now: number): boolean {
@@ -227,34 +255,6 @@ export class Reserve {
     this.usualShortage += (Number(isShort) - this.usualShortage) / this.samples;
     this.nextSampleAt = now + SAMPLE_EVERY_MS;
   }
-}
-
-function spare({ workers, total }: Usage): number {
-  return Math.max(workers - total - 1, 0);
-}
-
-export function hasRoom(usage: Usage): boolean {
-  return usage.workers <= 1 || usage.own <= SHARE * spare(usage);
-}
-
-function hasExtendedRoom(usage: Usage): boolean {
-  return spare(usage) >= 2 && usage.own <= EXTENDED_SHARE * spare(usage);
-}
-
-function unscoped({ ownWaiting, scoped }: Usage): number {
-  return Math.max(ownWaiting - scoped, 0);
-}
-
-function width(usage: Usage): number {
-  return usage.own + unscoped(usage) + Math.max(usage.parallel - 1, 0);
-}
-
-function alone(usage: Usage): Usage {
-  return { ...usage, total: usage.own };
-}
-
-export function withOneMore(usage: Usage): Usage {
-  return { ...usage, total: usage.total + 1, own: usage.own + 1 };
 }
 
 function probeDue({ since, lastSent }: Shortage, patience: number): number {

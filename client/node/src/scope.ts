@@ -5,6 +5,7 @@ import { performance } from "node:perf_hooks";
 
 import { SEGMENTS_MAX } from "./name";
 import type { Outcome } from "./outcome";
+import { ScopeCalls } from "./scope-calls";
 import { hasMethod } from "./shape";
 
 const NAMES_MAX = 256;
@@ -31,6 +32,7 @@ export class Scope {
   private hasEnded = false;
   private isOver: (() => boolean) | undefined;
   private names = 0;
+  private counted: ScopeCalls | undefined;
   private readonly byAgent = new Map<object, Map<string, Answers>>();
 
   /** Returns the live scope of the running code. */
@@ -38,6 +40,11 @@ export class Scope {
     const scope = current.getStore();
     if (scope?.isOver?.()) scope.end();
     return scope?.hasEnded ? undefined : scope;
+  }
+
+  /** Its calls in the pools that count them. */
+  get calls(): ScopeCalls {
+    return (this.counted ??= new ScopeCalls());
   }
 
   run<T>(work: () => T): T {

@@ -1,6 +1,7 @@
 // A port of client/src/reserve/service_pool.rs, which specifies the rule and explains the fields.
 
-import { type Admission, hasRoom, NEVER, PROMPT_FOR_MS, type Reserve, type Usage, withOneMore } from "./reserve";
+import { type Admission, NEVER, PROMPT_FOR_MS, type Reserve } from "./reserve";
+import { hasRoom, type Usage, withMore } from "./reserve-usage";
 
 const SILENCE_MAX_MS = 10_000;
 
@@ -11,16 +12,23 @@ export class PooledName {
   overtakenAt: number | undefined;
 }
 
+/** The other calls in flight, whichever request they belong to: to the service, and to the name. */
+interface Connections {
+  readonly own: number;
+  readonly endpoint: number;
+}
+
 export class ServicePool {
   size = 0;
   private answeredAt: readonly [number, number] = [NEVER, NEVER];
 
   constructor(private readonly reserve: Reserve) {}
 
-  admit(name: PooledName, now: number, usage: Usage): Admission {
+  admit(name: PooledName, now: number, held: Connections, usage: Usage): Admission {
     if (this.size === 0) return "allow";
-    const connections = { ...usage, workers: this.size, total: usage.own, own: usage.endpoint };
-    if (usage.endpoint === 0 || hasRoom(withOneMore(connections))) name.waitsSince = name.overtakenAt = undefined;
+    const connections = { workers: this.size, total: held.own, own: held.endpoint };
+    // The next waiting call takes a single free connection, so that does not end the wait.
+    if (held.endpoint === 0 || hasRoom(withMore(connections, 1))) name.waitsSince = name.overtakenAt = undefined;
     const sibling = this.siblingAnsweredAt(name);
     if (now >= sibling + PROMPT_FOR_MS || hasRoom(connections)) return "allow";
     const { slow, patience } = this.reserve;
@@ -30,8 +38,8 @@ export class ServicePool {
     const deadline = Math.max(since, sibling) + SILENCE_MAX_MS;
     if (now >= deadline) return "allow";
     const isStuck = sibling >= (name.overtakenAt ?? Infinity) + patience && now < sibling + patience;
-    const workers = { ...usage, total: usage.total + usage.ownWaiting, own: usage.own + usage.ownWaiting };
-    return isStuck || !hasRoom(workers) ? "reject" : deadline;
+    const hasWorker = usage.hasCall || hasRoom(withMore(usage, usage.ownWaiting));
+    return isStuck || !hasWorker ? "reject" : deadline;
   }
 
   recordAnswer(name: PooledName, now: number, took: number): void {

@@ -3,7 +3,8 @@
 import type { Choice } from "./choose/choice";
 import { CANCELLED, type Outcome } from "./outcome";
 import type { PoolUse, Waiter } from "./pool";
-import type { Progress } from "./scope";
+import type { Progress, Scope } from "./scope";
+import type { ScopeCalls } from "./scope-calls";
 import type { Slot } from "./slot";
 
 /** What the pool and the wait queues need to know about the guard of a call. */
@@ -12,6 +13,7 @@ export interface Caller {
   outerWorker(): Worker | undefined;
   /** The slot of the nearest related guard that still runs. */
   readonly lender: Slot | undefined;
+  readonly scope: Scope | undefined;
   readonly waitMs: number;
   readonly choice: Choice | undefined;
   /** Whether an outer permit of the same service allows the call. */
@@ -36,12 +38,21 @@ export class Worker {
   private outer: Worker | undefined = undefined;
   /** The nearest outer worker of the same service. */
   private sibling: Worker | undefined = undefined;
+  /** Undefined if it counts as a call without a scope. */
+  private request: ScopeCalls | undefined = undefined;
 
   constructor(readonly use: PoolUse) {}
 
   /** Whether this process's own limit for the name already counts the call, by its slot. */
   get isInOwnSlot(): boolean {
     return this.slot?.use === this.use;
+  }
+
+  /** Adds a plain call, which already holds this worker in an ample pool, to its request. */
+  joinRequest(scope: Scope): void {
+    if (this.use.pool.source !== "option") return;
+    this.request = scope.calls;
+    this.use.countRequest(this.request, 1, 0);
   }
 
   occupy(slot: Slot): void {
@@ -61,10 +72,10 @@ export class Worker {
   take(caller: Caller): boolean | Promise<boolean> {
     const { use } = this;
     this.beginAdmission(caller);
-    // An inner call does not queue behind others, which would take the worker of its outer guard.
-    const admission = use.service.waiting === 0 || this.outer ? use.admit(0) : undefined;
-    if (typeof admission === "string") {
-      this.endAdmission(caller, admission === "allow");
+    const admission = use.admit(this.request, 0);
+    // Earlier calls are rejected first. An inner call does not queue for that, or it would lose its outer guard's worker.
+    if (admission === "allow" || (admission === "reject" && (use.service.waiting === 0 || this.outer))) {
+      if (this.endAdmission(caller, admission === "allow")) use.serveRequest(this.request);
       use.pool.wake();
       return this.isHeld;
     }
@@ -77,7 +88,7 @@ export class Worker {
         this.endAdmission(caller, false);
         use.pool.wake();
       };
-      use.enqueue(waiter);
+      use.enqueue(waiter, this.request);
       use.pool.wake();
     });
   }
@@ -85,7 +96,7 @@ export class Worker {
   /** Returns whether a call with a wait gets room at once. `queued` is 1 if it is in its queue. */
   tryTake(caller: Caller, queued: 0 | 1): boolean {
     this.beginAdmission(caller);
-    this.endAdmission(caller, this.use.admitAttempt(queued));
+    this.endAdmission(caller, this.use.admitAttempt(this.request, queued));
     this.use.pool.wake();
     return this.isHeld;
   }
@@ -136,7 +147,7 @@ export class Worker {
     // The rule must not see the outer guard as another call.
     this.replaceOuter(1);
     this.setHeld(false);
-    if (tookMs && outcome.result !== "cancelled") this.use.recordEnd(outcome, tookMs);
+    if (tookMs && outcome.result !== "cancelled") this.use.recordEnd(this.request, outcome, tookMs);
     this.replaceOuter(-1);
     this.returnSlot();
     this.outer = this.sibling = undefined;
@@ -149,12 +160,24 @@ export class Worker {
     this.isHeld = isHeld;
     this.use.held += change;
     if (this.isInOwnSlot) this.use.idleSlots -= change;
-    if (this.inner === 0) this.use.pool.total += change;
-    if (this.innerSiblings === 0) this.use.service.held += change;
+    this.request?.count(this.use.scopes, change, 0);
+    if (this.inner === 0) this.countInPool(change);
+    if (this.innerSiblings === 0) this.countInService(change);
     this.replaceOuter(change);
   }
 
+  private countInPool(change: number): void {
+    this.use.pool.total += change;
+    this.request?.count(this.use.pool.scopes, change, 0);
+  }
+
+  private countInService(change: number): void {
+    this.use.service.held += change;
+    this.request?.count(this.use.service.scopes, change, 0);
+  }
+
   private beginAdmission(caller: Caller): void {
+    if (caller.scope && this.use.countsRequests) this.request = caller.scope.calls;
     this.sibling = this.outer = caller.outerWorker();
     while (this.sibling && this.sibling.use.service !== this.use.service) this.sibling = this.sibling.outer;
     this.replaceOuter(1);
@@ -170,13 +193,13 @@ export class Worker {
 
   /** Adds this call to the inner ones of the guards around it, or removes it. */
   private replaceOuter(change: 1 | -1): void {
-    const { outer, sibling, use } = this;
+    const { outer, sibling } = this;
     if (!outer) return;
-    if (outer.isHeld && Math.min(outer.inner, outer.inner + change) === 0) use.pool.total -= change;
+    if (outer.isHeld && Math.min(outer.inner, outer.inner + change) === 0) outer.countInPool(-change);
     outer.inner += change;
     if (!sibling) return;
     if (sibling.isHeld && Math.min(sibling.innerSiblings, sibling.innerSiblings + change) === 0)
-      use.service.held -= change;
+      sibling.countInService(-change);
     sibling.innerSiblings += change;
   }
 }

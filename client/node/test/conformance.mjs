@@ -4,7 +4,7 @@ import { AsyncResource } from "node:async_hooks";
 import { createInterface } from "node:readline";
 import { setTimeout as sleep } from "node:timers/promises";
 
-import { Client, FakeClient, guardFetch, RejectedError } from "breakerd";
+import { Client, FakeClient, guardFetch, RejectedError, withRequest } from "breakerd";
 import pRetry from "p-retry";
 
 import { Workload } from "./workload.mjs";
@@ -72,6 +72,25 @@ async function fanOut(url) {
   }
 }
 
+/** Starts concurrent calls that take `ms`, or last until their release if that is zero. */
+function startCalls(name, calls, ms) {
+  return Array.from({ length: Number(calls) }, () => {
+    let decide;
+    const isAllowed = new Promise((resolve) => (decide = resolve));
+    const work = () => (decide(true), ms > 0 ? sleep(ms) : new Promise((release) => releases.push(release)));
+    const ended = client
+      .service(name)
+      .guard(work)
+      .catch(() => decide(false));
+    held.push(ended);
+    return { isAllowed, ended };
+  });
+}
+
+async function countAllowed(calls) {
+  return (await Promise.all(calls.map(({ isAllowed }) => isAllowed))).filter(Boolean).length;
+}
+
 const commands = {
   async call(names, action, times) {
     let answer;
@@ -90,18 +109,20 @@ const commands = {
     }
     return chosen.join(" ");
   },
-  async burst(name, calls) {
-    const start = () =>
-      new Promise((decide) => {
-        const hold = () => new Promise((release) => (releases.push(release), decide(true)));
-        held.push(
-          client
-            .service(name)
-            .guard(hold)
-            .catch(() => decide(false)),
-        );
-      });
-    return (await Promise.all(Array.from({ length: Number(calls) }, start))).filter(Boolean).length;
+  burst: (name, calls) => countAllowed(startCalls(name, calls, 0)),
+  async requests(name, requests, calls, ms, scope) {
+    const all = [];
+    for (let number = 0; number < requests; number++) {
+      const request = () => {
+        const started = startCalls(name, calls, Number(ms));
+        all.push(...started);
+        return Promise.all(started.map(({ ended }) => ended));
+      };
+      if (scope === "scoped") withRequest(request);
+      else request();
+      await sleep(20);
+    }
+    return countAllowed(all);
   },
   async queue(name, calls, ms) {
     const service = client.service(name, { waitMs: Number(ms) });

@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { setImmediate as nextTurn, setTimeout as sleep } from "node:timers/promises";
 
-import { Client, withRequest } from "breakerd";
+import { Client } from "breakerd";
 
 import { noTimerIsLeft, startAgent, until } from "./support.mjs";
 
@@ -163,14 +163,6 @@ test("a call frees its worker if its result, its error or a callback cannot be e
       assert.equal(returned.value, value);
     }
   }
-});
-
-test("only the parallel calls of a request are a fan-out", async (context) => {
-  const { hold, pool } = await startPool(context);
-  for (let request = 0; request < 6; request++) withRequest(hold);
-  assert.deepEqual([pool.total, pool.waiting], [3, 3]);
-  withRequest(() => Promise.all([hold(), hold()]));
-  assert.deepEqual([pool.total, pool.waiting], [8, 0]);
 });
 
 /** Two tables share ten connections. Twenty calls to `db/orders` hang until `unlock` is called. */

@@ -12,11 +12,14 @@ assert.ok(cases.length > 0);
 
 function runStep(reserve, pool, { endpoint, pooled }, step) {
   const { op, at, workers = 32, own = 0, others = 0, siblings = 0, waiting = 0, own_waiting: ownWaiting = 0 } = step;
-  const { scoped = 0, parallel = 0 } = step;
-  const usage = { workers, total: own + others, own, endpoint: own - siblings, waiting, ownWaiting, scoped, parallel };
+  const { scoped = 0, scoped_waiting: scopedWaiting = 0, parallel = 0, calls = 0 } = step;
+  const { is_scoped: isScoped = false, has_call: hasCall = false } = step;
+  const counts = { workers, total: own + others, own, endpoint: own - siblings, waiting, ownWaiting };
+  const usage = { ...counts, scoped, scopedWaiting, parallel, isScoped, hasCall };
+  const held = { own: own + calls, endpoint: usage.endpoint + calls };
   if (op === "admit") return reserve.admit(endpoint, at, usage);
   if (op === "await") return reserve.awaitsAgent(at, usage) ?? "allow";
-  if (op === "pool_admit") return pool.admit(pooled, at, usage);
+  if (op === "pool_admit") return pool.admit(pooled, at, held, usage);
   if (op === "pool_size") pool.size = step.size;
   else if (op === "pool_answer") pool.recordAnswer(pooled, at, step.took);
   else if (op === "adopt") reserve.adopt(step.known);
