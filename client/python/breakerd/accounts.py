@@ -181,7 +181,10 @@ class Accounts:
 
     def _held(self, account: Account) -> int:
         is_only_local = account.pool.size.group and self.local_calls.are_supported
-        return self.local_calls.held[account] if is_only_local else account.held - len(account.idle)
+        if is_only_local:
+            return self.local_calls.held[account]
+        account.pool.join_scopes()
+        return (account.held if account.connections else account.holding_requests) - len(account.idle)
 
     def _close(self, account: Account) -> None:
         account.reclaim()

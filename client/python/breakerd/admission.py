@@ -265,7 +265,7 @@ def _worker_for(client: Owner, account: Account, request: origins.Request | None
     worker = Worker(account)
     if request:
         worker.serve(request, functools.partial(_note_ended, client))
-    elif scope := current_request():
+    elif (scope := current_request()) and scope.is_live:
         worker.join(scope)
     return worker
 

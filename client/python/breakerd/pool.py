@@ -23,7 +23,6 @@ from time import monotonic_ns
 
 from . import forks, origins
 from .connections import ConnectionShare
-from .forks import unforked
 from .origins import Request, numbers
 from .progress import RequestScope
 from .reserve import ALLOW, FIRST_SAMPLES, SAMPLE_EVERY, Endpoint, Reserve, Usage
@@ -50,6 +49,16 @@ class Pool(Level):
         self.queued = 0  # The workers whose calls wait for a permit.
         self.waiting: dict[Worker, Callable[[], None]] = {}  # In order, each with the function that wakes its caller.
         self.reusing: weakref.WeakSet[Account] = weakref.WeakSet()
+        # Reused workers that have yet to join their scopes, by id. Most end before that matters, and take no lock.
+        self.joining: dict[int, tuple[weakref.ref[Worker], RequestScope]] = {}
+
+    def join_scopes(self) -> None:
+        """Makes the counts of requests exact."""
+        while self.joining:
+            with suppress(KeyError):
+                _, (reference, request) = self.joining.popitem()
+                if worker := reference():
+                    worker.join(request)
 
     def reclaim(self) -> None:
         """Releases all idle workers."""
@@ -168,17 +177,17 @@ class ScopeExit:
 
     def append(self, worker: Worker) -> None:
         """Takes a worker from its scope, and makes it idle."""
-        # At exit, a stopped thread may hold the lock.
-        if sys.is_finalizing():
-            return
-        if not unforked[0]:
+        if worker.account.pool.joining.pop(id(worker), None) is None:
+            # At exit, a stopped thread may hold the lock.
+            if sys.is_finalizing():
+                return
             forks.check()
-        with lock[0]:
-            scope, worker.scope = worker.scope, None
-            if scope is not None and worker._counted[0]:
-                scope.count(worker._place, -1)
-            worker.stack = idle = worker.account.idle
-            idle.append(worker)
+            with lock[0]:
+                scope, worker.scope = worker.scope, None
+                if scope is not None and worker._counted[0]:
+                    scope.count(worker._place, -1)
+        worker.stack = idle = worker.account.idle
+        idle.append(worker)
 
 
 class Worker:
@@ -202,6 +211,7 @@ class Worker:
         "is_sent",
         "is_taken",
         "number",
+        "reference",
         "request",
         "scope",
         "slot",
@@ -210,6 +220,7 @@ class Worker:
 
     def __init__(self, account: Account) -> None:
         self.account = account
+        self.reference = weakref.ref(self)  # A dropped permit must still release it.
         self._place = (account.pool, account.service, account)
         self.stack: deque[Worker] | ScopeExit = account.idle  # Where it becomes idle.
         self.is_active = True  # False while the call rests, and after its end.
@@ -226,7 +237,7 @@ class Worker:
 
     def serve(self, request: Request, on_detach: Callable[[int], None]) -> None:
         """Counts together with the other calls of a request, until that ends. This needs `lock`."""
-        reference = weakref.ref(self)  # A dropped permit must still release it.
+        reference = self.reference
 
         def detach(ended: Request) -> None:
             with lock[0]:
@@ -240,16 +251,22 @@ class Worker:
         self.request, self.number = request, request.number if request.is_running else 0
 
     def join(self, request: RequestScope) -> None:
-        """Counts together with the other calls of a scope. In a pool of the default size, that matters only when it is busy."""
+        """Counts together with the other calls of a scope. This needs `lock`."""
         pool = self.account.pool
+        # In a pool of the default size, that matters only when it is busy.
         if not (pool.counts_scopes or (pool.size.source < SERVER and pool.held >= pool.half)):
             return
-        with lock[0]:
-            if self.scope is None and request.is_live:
-                self.scope = request.counts = scope = request.counts or ScopeCounts()
-                self.stack = SCOPE_EXIT
-                if self._counted[0]:
-                    scope.count(self._place, 1)
+        if self.scope is None:
+            self.scope = request.counts = scope = request.counts or ScopeCounts()
+            self.stack = SCOPE_EXIT
+            if self._counted[0]:
+                scope.count(self._place, 1)
+
+    def join_later(self, request: RequestScope) -> None:
+        """Like `join`, but without the lock."""
+        if request.is_live and self.scope is None and self.account.pool.counts_scopes:
+            self.stack = SCOPE_EXIT
+            self.account.pool.joining[id(self)] = self.reference, request
 
     def request_number(self) -> int:
         """Returns the request that the agent counts it for. An inner call belongs to that of the outer one."""
@@ -262,6 +279,7 @@ class Worker:
 
         A server that counts its requests cannot have a crowd, so the waiting ones are left out unless `with_waiting` is set.
         """
+        self.account.pool.join_scopes()
         account, scope = self.account, self.scope
         pool, service, own = account.pool, account.service, self._own_calls()
         waiting = own_waiting = scoped_waiting = parallel = 0
@@ -417,6 +435,8 @@ class Worker:
 
     def release(self) -> None:
         """Stops counting for good. This needs `lock`."""
+        if pending := self.account.pool.joining.pop(id(self), None):
+            self.join(pending[1])
         self._stop_waiting()
         self.is_taken = self.has_connection = False
         if self._is_queued:

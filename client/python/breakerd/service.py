@@ -196,7 +196,7 @@ class Service:
         else:
             permit._request = request.begin(self._client, self.path)
             if self._counts_scopes:
-                worker.join(request)
+                worker.join_later(request)
         permit._began = monotonic_ns()
         turn.begun.append(None)
         return permit
@@ -225,8 +225,8 @@ class Service:
         with Binding(acquiring, call := self._count_in(request, is_guard)):
             permit = self._acquire(is_guard)
         # A worker that was idle has no scope yet.
-        if self._counts_scopes and permit._worker and not permit._worker.scope:
-            permit._worker.join(request)
+        if self._counts_scopes and permit._worker:
+            permit._worker.join_later(request)
         permit._request = call
         return permit
 
@@ -234,7 +234,7 @@ class Service:
         with Binding(acquiring, call := self._count_in(request, is_guard=True)):
             permit = await self._acquire_async()
         if self._counts_scopes and permit._worker:
-            permit._worker.join(request)
+            permit._worker.join_later(request)
         permit._request = call
         return permit
 
@@ -524,7 +524,7 @@ class Service:
         else:
             permit._request = request.begin(self._client, self.path)
             if self._counts_scopes:
-                worker.join(request)
+                worker.join_later(request)
         permit._began = began = monotonic_ns()
         turn.begun.append(None)
         set_enclosing(permit)
@@ -639,7 +639,7 @@ class Service:
         permit = self._acquire_at_once()
         if permit and permit._worker:
             if self._counts_scopes and (request := current_request()):
-                permit._worker.join(request)
+                permit._worker.join_later(request)
             nesting.share_worker(permit._worker)
         return permit
 

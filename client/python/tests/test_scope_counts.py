@@ -62,6 +62,7 @@ class ScopeCounts(Stage):
         """Returns the calls in flight, the requests that hold a worker, and those that wait."""
         with pool.lock[0]:
             self.pool.reclaim()
+            self.pool.join_scopes()
             return self.pool.held, self.pool.holding_requests, self.pool.waiting_requests
 
     def usage(self, permit: breakerd.Permit) -> Usage:
@@ -76,19 +77,21 @@ class ScopeCounts(Stage):
         for counts in filter(None, (request.scope.counts for request in requests)):
             self.assertEqual((counts.in_flight, counts.waiting), ({}, {}))
 
-    def test_parallel_calls_hold_one_worker_and_are_all_reported(self) -> None:
+    def test_parallel_calls_hold_one_worker_also_in_reports(self) -> None:
         (pay,) = self.start(16, "pay")
         requests = [Request() for _ in range(12)]
         permits = [permit for request in requests for permit in request.acquire(pay, 4)]
         self.assertEqual(self.use(), (48, 12, 0))
-        wait_for("the report", lambda: [use["held"] for use in self.server.service("pay")["workers"]] == [48])
+        wait_for("the report", lambda: [use["held"] for use in self.server.service("pay")["workers"]] == [12])
         for permit in permits:
             permit.success()
         self.assert_empty(*requests)
 
     def test_every_guard_counts_an_idle_worker_for_its_scope(self) -> None:
         def scoped() -> int:
-            return pay._account.service.scoped
+            with pool.lock[0]:
+                self.pool.join_scopes()
+                return pay._account.service.scoped
 
         async def scoped_async() -> int:
             return scoped()
