@@ -49,7 +49,7 @@ func (l *link) drainReports(batch []byte) []byte {
 		if r.isListed = false; l.revision.Load() >= poolRevision {
 			known := t.use.service.reserve.learned()
 			batch = fmt.Appendf(batch, "pool\t%s\t%d\t%s\t0\t0\t%d\t%d\t%d\t%d\t%d\t%d", t.name, p.workers, p.source,
-				t.use.held.Load(), min(r.rejected, math.MaxUint32), min(r.wouldReject, math.MaxUint32),
+				t.use.reportedHeld(), min(r.rejected, math.MaxUint32), min(r.wouldReject, math.MaxUint32),
 				known.samples, known.latency.Microseconds(), known.shortagePPM)
 			if size := t.use.service.connections.size; size > 0 {
 				batch = fmt.Appendf(batch, "\t0\t%d", size)

@@ -9,6 +9,14 @@ func (p *pool) heldWorkers() int64 {
 	return max(p.total.Load()-p.scopes.Surplus(), 0)
 }
 
+// reportedHeld returns the workers that a name holds, or its connections if its service has a pool of its own.
+func (u *poolUse) reportedHeld() int64 {
+	if u.service.connections.size > 0 {
+		return u.held.Load()
+	}
+	return max(u.held.Load()-u.scopes.Surplus(), 0)
+}
+
 // countRequest changes the calls of a request, which may be nil, at all levels.
 func (u *poolUse) countRequest(request *scope.Call, change scope.Counts) {
 	request.Count(change, &u.pool.scopes, &u.service.scopes, &u.scopes)

@@ -17,7 +17,7 @@ use super::size::Size;
 use crate::fast_path::entry::ServiceEntry;
 use crate::fast_path::stripes::Sums;
 use crate::request::RequestId;
-use crate::reserve::scopes::{Place, Scopes, State};
+use crate::reserve::scopes::{Level, Place, Scopes, State};
 use crate::reserve::{Admission, Connections, Ending, Endpoint, PooledName, Reserve, ServicePool, Usage, service_of};
 use crate::wire::Reason;
 use crate::wire::workers::{Limits, PoolDetails, PoolReport, ReserveMode, SINCE, SizeSource};
@@ -193,20 +193,18 @@ impl Ledger {
     /// Returns the reports that are due, and whether later ones will be.
     pub(crate) fn take_reports(&mut self, due: Due) -> (Vec<PoolReport>, bool) {
         self.settle(Instant::now());
-        let reports = self.reports.take(due, |service| PoolReport {
-            service: self.shares[service].entry.path().to_owned(),
-            workers: self.size.workers,
-            source: self.size.source,
-            held: match self.connections(service) {
-                Some(_) => self.shares[service].held(),
-                None => self.usage(service, None, false).endpoint,
-            },
-            details: Some(PoolDetails {
-                learned: self.roots[self.shares[service].root].reserve.learned(),
-                ..PoolDetails::default()
-            }),
-            connections: self.roots[self.shares[service].root].connections(),
-            ..PoolReport::default()
+        let reports = self.reports.take(due, |name| {
+            let (share, root) = (&self.shares[name], &self.roots[self.shares[name].root]);
+            let parallel = self.scopes.parallel_calls(Level::Name(name));
+            PoolReport {
+                service: share.entry.path().to_owned(),
+                workers: self.size.workers,
+                source: self.size.source,
+                held: share.held() - if root.connections().is_some() { 0 } else { parallel },
+                details: Some(PoolDetails { learned: root.reserve.learned(), ..PoolDetails::default() }),
+                connections: root.connections(),
+                ..PoolReport::default()
+            }
         });
         (reports, !self.reports.is_idle())
     }
@@ -396,6 +394,10 @@ impl Ledger {
         (&mut self.roots[share.root].reserve, &mut share.endpoint)
     }
 
+    fn held_workers(&self) -> u32 {
+        self.total - self.scopes.parallel_calls(Level::Pool)
+    }
+
     fn place(&self, service: usize) -> Place {
         Place { service: self.shares[service].root, name: service }
     }
@@ -469,7 +471,7 @@ impl Ledger {
         let share = &self.shares[service];
         let held = match self.connections(service).filter(|_| share.pooled.is_beyond_share()) {
             Some(size) => format!("{} of {size} connections", share.held().min(size)),
-            None => format!("{} of {} workers", self.usage(service, None, false).total, self.size.workers),
+            None => format!("{} of {} workers", self.held_workers(), self.size.workers),
         };
         let text = format!("slow calls hold {held}, and the rest are reserved");
         Reason { code: "pool_full".to_owned(), text }

@@ -27,7 +27,7 @@ pub enum State {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-enum Level {
+pub(crate) enum Level {
     Pool,
     Service(usize),
     Name(usize),
@@ -71,6 +71,11 @@ impl Scopes {
     #[must_use]
     pub fn calls(&self, scope: Option<usize>, place: Place, state: State) -> u32 {
         *self.of(scope, Level::Name(place.name)).of(state)
+    }
+
+    /// The calls in flight beyond one for each scope.
+    pub(crate) fn parallel_calls(&self, level: Level) -> u32 {
+        self.sums.get(&level).map_or(0, |of| of.calls.in_flight - of.holding)
     }
 
     /// `calls` counts every call of every scope, even a waiting one that asks.

@@ -46,7 +46,7 @@ impl Ledger {
         }
         let (workers, is_stated) = (self.size.workers, self.size.source == SizeSource::Option);
         if is_stated
-            && self.total + self.queued_calls > workers * 3 / 4
+            && self.held_workers() + self.queued_calls > workers * 3 / 4
             && !std::mem::replace(&mut self.has_warned, true)
         {
             tracing::warn!(

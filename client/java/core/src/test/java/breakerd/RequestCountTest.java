@@ -70,11 +70,11 @@ class RequestCountTest {
   }
 
   @Test
-  void parallelCallsHoldOneWorkerAndAreReportedAsCalls() {
+  void parallelCallsHoldOneWorkerAlsoInReports() {
     startRequests(12, pay, 4);
     startRequests(1, pay, 4);
     assertEquals(new Usage(16, 12, 12, 12, 1, 1, 12, 1, 36, false, false), requests());
-    assertEquals("48", share.takeReport().split("\t")[6]);
+    assertEquals("12", share.takeReport().split("\t")[6]);
   }
 
   @Test
