@@ -43,8 +43,12 @@ impl Load {
         let work = async move {
             decided.send(()).ok();
             drop(decided);
-            if self.took.is_zero() { drop(released.changed().await) } else { sleep(self.took).await }
+            if self.took.is_zero() {
+                return released.changed().await;
+            }
+            sleep(self.took).await;
+            Ok(())
         };
-        service.call(work, |()| CallReport::success()).await.ok();
+        service.call(work, |_| CallReport::success()).await.ok();
     }
 }
