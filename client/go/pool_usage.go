@@ -9,9 +9,9 @@ func (p *pool) heldWorkers() int64 {
 	return max(p.total.Load()-p.scopes.Surplus(), 0)
 }
 
-// reportedHeld returns the workers that a name holds, or its connections if its service has a pool of its own.
+// reportedHeld returns the workers that a name holds, or its connections if they fill its share of its service's pool.
 func (u *poolUse) reportedHeld() int64 {
-	if u.service.connections.size > 0 {
+	if u.pooled.waitsSince != 0 {
 		return u.held.Load()
 	}
 	return max(u.held.Load()-u.scopes.Surplus(), 0)

@@ -16,6 +16,7 @@ const (
 	samplesMax, firstSamples    = 3_000, 20
 	learningPause               = 10 * time.Second
 	agentWait                   = 250 * time.Millisecond
+	silenceMax                  = 10 * time.Second
 	promptFor                   = time.Minute
 )
 
@@ -42,11 +43,11 @@ type reserve struct {
 
 // endpoint is what one pool knows about one name.
 type endpoint struct {
-	recent, promptAt, suspectUntil time.Duration
-	answeredAt, answeringUntil     time.Duration
-	isExtended, isRejected         bool
-	shortage                       *shortage
-	crowd, scopedCrowd             crowd
+	recent, promptAt, suspectUntil        time.Duration
+	answeredAt, answeringUntil, answerDue time.Duration
+	isExtended, isRejected                bool
+	shortage                              *shortage
+	crowd, scopedCrowd                    crowd
 }
 
 // crowd is what is known of more requests than workers.
@@ -59,6 +60,17 @@ func (e *endpoint) asSuspect(now time.Duration, u usage) usage {
 		u.own = max(u.own, 1)
 	}
 	return u
+}
+
+// awaitsAnswer returns whether a call waits until answerDue, which it may while the waiting requests fit the share.
+func (e *endpoint) awaitsAnswer(now time.Duration, requests usage) bool {
+	if e.isRejected || !requests.withMore(requests.ownWaiting).hasRoom() {
+		return false
+	}
+	if e.answerDue == 0 {
+		e.answerDue = now + silenceMax
+	}
+	return now < e.answerDue
 }
 
 func (e *endpoint) hasCrowd() bool {
@@ -119,10 +131,15 @@ func (r *reserve) admit(e *endpoint, now time.Duration, u usage) admission {
 		return allowCall
 	}
 	// Within its share, it leaves workers to the others.
+	requests := u
 	u = r.count(e, now, u)
 	strict, mayExtend := r.share(e, now, u)
 	if strict.hasRoom() || mayExtend && strict.hasExtendedRoom() {
 		return allowCall
+	}
+	// If only parallel calls are in its way, their first answer shows that they are not locked.
+	if u.own > requests.own && e.awaitsAnswer(now, requests) {
+		return admission(e.answerDue)
 	}
 	// A pause costs no call.
 	own, shared := r.beginShortage(e, now, u)
@@ -174,10 +191,10 @@ func (r *reserve) recordEnd(e *endpoint, now time.Duration, u usage, isAnswer bo
 	}
 	isNeeded := isShort || e.shortage != nil
 	if isAnswer {
-		// Longer calls may be queueing for connections, and take them from the siblings.
-		if e.answeredAt, e.answeringUntil = now, 0; isNeeded && took <= r.patience()*2 {
+		if e.answeringUntil = 0; isNeeded || e.answerDue != 0 {
 			e.answeringUntil = now + max(took, slow)
 		}
+		e.answeredAt, e.answerDue = now, 0
 	}
 	// A crowd of slow calls has been served, so the next one may wait again.
 	if isAnswer && e.hasCrowd() && !e.isRejected && u.own+u.ownWaiting == 0 {
@@ -233,8 +250,9 @@ func (r *reserve) passesInCrowd(e *endpoint, now time.Duration, u usage) bool {
 	c.isOvertaken = c.isOvertaken || r.siblingPromptAt(e) > since+r.slow()
 	c.isFanOut = c.isFanOut || !u.isScoped && r.queue.hasSettled(now, u, r.patience())
 
-	// The first answers may belong to calls from before a lock.
-	isAnswering := now < e.answeringUntil && e.answeredAt > r.queue.since+r.slow()
+	// The first answers may belong to calls from before a lock, and long ones may be queueing for connections.
+	keepsUp := now < e.answeringUntil && e.answeringUntil <= e.answeredAt+r.patience()*2
+	isAnswering := keepsUp && e.answeredAt > r.queue.since+r.slow()
 	areSiblingsStuck := now >= since+r.patience() && u.own > u.endpoint
 	hasHealthySibling := c.isOvertaken || r.hasSibling(e, now) && !areSiblingsStuck
 	return isAnswering || !r.hasHung && (c.isFanOut || !hasHealthySibling)

@@ -7,8 +7,6 @@ import (
 	"time"
 )
 
-const poolSilenceMax = 10 * time.Second
-
 // servicePool is a service's own pool. Its owner provides the lock and the time, which is never zero.
 type servicePool struct {
 	size       int64
@@ -38,7 +36,7 @@ func (p *servicePool) admit(n *pooledName, now time.Duration, held heldConnectio
 	if n.waitsSince = cmp.Or(n.waitsSince, now); sibling >= n.waitsSince+r.slow() {
 		n.overtakenAt = cmp.Or(n.overtakenAt, sibling)
 	}
-	patience, deadline := r.patience(), max(n.waitsSince, sibling)+poolSilenceMax
+	patience, deadline := r.patience(), max(n.waitsSince, sibling)+silenceMax
 	isStuck := n.overtakenAt != 0 && sibling >= n.overtakenAt+patience && now < sibling+patience
 	hasWorker := u.hasCall || u.withMore(u.ownWaiting).hasRoom()
 	switch {

@@ -83,6 +83,8 @@ pub struct Endpoint {
     /// When it last answered at any speed, and until when that shows that it keeps answering through a shortage.
     answered_at: Duration,
     answering_until: Duration,
+    /// Until when calls wait for its next answer.
+    answer_due: Option<Duration>,
     /// Whether a call has been rejected since it last answered in time.
     is_rejected: bool,
     shortage: Option<Shortage>,
@@ -123,6 +125,12 @@ impl Learned {
 }
 
 impl Endpoint {
+    /// Returns until when a call waits for the name's next answer, if the waiting requests fit the share.
+    fn awaits_answer(&mut self, now: Duration, requests: Usage) -> Option<Duration> {
+        let fits = !self.is_rejected && requests.with_more(requests.own_waiting).has_room();
+        fits.then(|| *self.answer_due.get_or_insert(now + SILENCE_MAX)).filter(|due| now < *due)
+    }
+
     fn as_suspect(&self, now: Duration, usage: Usage) -> Usage {
         Usage { own: usage.own.max((now < self.suspect_until).into()), ..usage }
     }
@@ -181,10 +189,14 @@ impl Reserve {
             return Admission::Allow;
         }
         // Within its share, it leaves workers to the others.
-        let usage = self.count(endpoint, now, usage);
+        let (requests, usage) = (usage, self.count(endpoint, now, usage));
         let (strict, may_extend) = self.share(endpoint, now, usage);
         if strict.has_room() || may_extend && strict.has_extended_room() {
             return Admission::Allow;
+        }
+        // If only parallel calls are in its way, their first answer shows that they are not locked.
+        if let Some(until) = (usage.own > requests.own).then(|| endpoint.awaits_answer(now, requests)).flatten() {
+            return Admission::WaitUntil(until);
         }
         // A pause costs no call.
         let shortages = self.begin_shortage(endpoint, now, usage);
@@ -232,10 +244,9 @@ impl Reserve {
         endpoint.suspect_until = if is_slow { now + took } else { Duration::ZERO };
         let is_needed = is_short || endpoint.shortage.is_some();
         if is_answer {
-            // Longer calls may be queueing for connections, and take them from the siblings.
-            let keeps_up = is_needed && took <= self.patience() * 2;
-            (endpoint.answered_at, endpoint.answering_until) =
-                (now, if keeps_up { now + took.max(slow) } else { Duration::ZERO });
+            let is_awaited = endpoint.answer_due.take().is_some() || is_needed;
+            endpoint.answering_until = if is_awaited { now + took.max(slow) } else { Duration::ZERO };
+            endpoint.answered_at = now;
         }
         // A crowd of slow calls has been served, so the next one may wait again.
         if is_answer && endpoint.has_crowd() && !endpoint.is_rejected && usage.own + usage.own_waiting == 0 {
@@ -295,8 +306,10 @@ impl Reserve {
         crowd.is_fan_out |= !usage.is_scoped && queue.has_settled(now, usage, self.patience());
         endpoint.crowds[kind] = Some(crowd);
 
-        // The first answers may belong to calls from before a lock.
-        let is_answering = now < endpoint.answering_until && endpoint.answered_at > queue.since + self.slow();
+        // The first answers may belong to calls from before a lock, and long ones may be queueing for connections.
+        let keeps_up =
+            now < endpoint.answering_until && endpoint.answering_until <= endpoint.answered_at + self.patience() * 2;
+        let is_answering = keeps_up && endpoint.answered_at > queue.since + self.slow();
         let are_siblings_stuck = now >= since + self.patience() && usage.own > usage.endpoint;
         let has_healthy_sibling = crowd.is_overtaken || self.has_sibling(endpoint, now) && !are_siblings_stuck;
         is_answering || !self.has_hung && (crowd.is_fan_out || !has_healthy_sibling)
@@ -358,6 +371,9 @@ const TASK_PATIENCE: Duration = Duration::from_secs(10);
 
 /// As long as a call waits for a silent agent.
 const AGENT_WAIT: Duration = Duration::from_millis(250);
+
+/// Calls that leave enough workers to the others wait this long for any answer.
+const SILENCE_MAX: Duration = Duration::from_secs(10);
 
 const PROMPT_FOR: Duration = Duration::from_secs(60);
 

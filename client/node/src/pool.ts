@@ -312,7 +312,7 @@ export class PoolUse {
     const rejections = counts.map((count) => Math.min(count, COUNT_MAX)).join("\t");
     const { reserve, connections } = this.service;
     const details = [...reserve.learned, ...(connections.size > 0 ? [0, connections.size] : [])].join("\t");
-    const held = connections.size > 0 ? this.held : this.scopes.otherHolders(this.held, NO_CALLS);
+    const held = this.pooled.waitsSince !== undefined ? this.held : this.scopes.otherHolders(this.held, NO_CALLS);
     return `pool\t${service}\t${this.pool.workers}\t${this.pool.source}\t0\t0\t${held}\t${rejections}\t${details}\n`;
   }
 }

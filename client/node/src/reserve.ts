@@ -23,6 +23,7 @@ const FIRST_SAMPLES = 20;
 const LEARNING_PAUSE_MS = 10_000;
 const AGENT_WAIT_MS = 250;
 export const PROMPT_FOR_MS = 60_000;
+export const SILENCE_MAX_MS = 10_000;
 const MILLION = 1e6;
 export const NEVER = -Infinity;
 
@@ -51,10 +52,18 @@ export class Endpoint {
   isExtended = false;
   answeredAt = 0;
   answeringUntil = 0;
+  answerDue: number | undefined;
   isRejected = false;
   shortage: Shortage | undefined;
   crowd: Crowd | undefined;
   scopedCrowd: Crowd | undefined;
+
+  /** Returns until when a call waits for the name's next answer, if the waiting requests fit the share. */
+  awaitsAnswer(now: number, requests: Usage): number | undefined {
+    if (this.isRejected || !hasRoom(withMore(requests, requests.ownWaiting))) return undefined;
+    this.answerDue ??= now + SILENCE_MAX_MS;
+    return now < this.answerDue ? this.answerDue : undefined;
+  }
 
   get hasCrowd(): boolean {
     return this.crowd !== undefined || this.scopedCrowd !== undefined;
@@ -115,9 +124,13 @@ export class Reserve {
     // A reserve would only slow down a batch job or a crowd.
     if (this.passesInCrowd(endpoint, now, usage, queue) || this.mayFill) return "allow";
     // Within its share, it leaves workers to the others.
+    const requests = usage;
     usage = this.count(endpoint, now, usage);
     const { strict, mayExtend } = this.share(endpoint, now, usage);
     if (hasRoom(strict) || (mayExtend && hasExtendedRoom(strict))) return "allow";
+    // If only parallel calls are in its way, their first answer shows that they are not locked.
+    const answerDue = usage.own > requests.own ? endpoint.awaitsAnswer(now, requests) : undefined;
+    if (answerDue !== undefined) return answerDue;
     // A pause costs no call.
     const shortages = this.beginShortage(endpoint, now, usage);
     const deadline = Math.min(shortages[0].since, shortages[1].since) + this.patience;
@@ -152,8 +165,8 @@ export class Reserve {
     const isNeeded = isShort || endpoint.shortage !== undefined;
     if (isAnswer) {
       endpoint.answeredAt = now;
-      // Longer calls may be queueing for connections, and take them from the siblings.
-      endpoint.answeringUntil = isNeeded && took <= this.patience * 2 ? now + Math.max(took, slow) : 0;
+      endpoint.answeringUntil = isNeeded || endpoint.answerDue !== undefined ? now + Math.max(took, slow) : 0;
+      endpoint.answerDue = undefined;
     }
     // A crowd of slow calls has been served, so the next one may wait again.
     if (isAnswer && endpoint.hasCrowd && !endpoint.isRejected && usage.own + usage.ownWaiting === 0)
@@ -202,8 +215,9 @@ export class Reserve {
     crowd.isOvertaken ||= this.siblingPromptAt(endpoint) > since + this.slow;
     crowd.isFanOut ||= !usage.isScoped && queue.hasSettled(now, usage, this.patience);
 
-    // The first answers may belong to calls from before a lock.
-    const isAnswering = now < endpoint.answeringUntil && endpoint.answeredAt > queue.since + this.slow;
+    // The first answers may belong to calls from before a lock, and long ones may be queueing for connections.
+    const keepsUp = now < endpoint.answeringUntil && endpoint.answeringUntil <= endpoint.answeredAt + this.patience * 2;
+    const isAnswering = keepsUp && endpoint.answeredAt > queue.since + this.slow;
     const areSiblingsStuck = now >= since + this.patience && usage.own > usage.endpoint;
     const hasHealthySibling = crowd.isOvertaken || (this.hasSibling(endpoint, now) && !areSiblingsStuck);
     return isAnswering || (!this.hasHung && (crowd.isFanOut || !hasHealthySibling));

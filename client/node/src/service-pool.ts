@@ -1,9 +1,7 @@
 // A port of client/src/reserve/service_pool.rs, which specifies the rule and explains the fields.
 
-import { type Admission, NEVER, PROMPT_FOR_MS, type Reserve } from "./reserve";
+import { type Admission, NEVER, PROMPT_FOR_MS, type Reserve, SILENCE_MAX_MS } from "./reserve";
 import { hasRoom, type Usage, withMore } from "./reserve-usage";
-
-const SILENCE_MAX_MS = 10_000;
 
 /** What a service's own pool knows about one name. */
 export class PooledName {

@@ -184,7 +184,8 @@ class Accounts:
         if is_only_local:
             return self.local_calls.held[account]
         account.pool.join_scopes()
-        return (account.held if account.connections else account.holding_requests) - len(account.idle)
+        is_of_connections = account.connections and account.connections.name.waits_since is not None
+        return (account.held if is_of_connections else account.holding_requests) - len(account.idle)
 
     def _close(self, account: Account) -> None:
         account.reclaim()

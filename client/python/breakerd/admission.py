@@ -197,6 +197,8 @@ class Admission:
                 return admission
             held = pool.holding_requests + pool.queued
             worker.release()
+            if account.endpoint.answer_due:
+                pool.hand_over()
         raise self._pool_full(f"{held} of {pool.workers} workers")
 
     def _pool_full(self, held: str) -> Rejected:

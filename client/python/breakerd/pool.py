@@ -25,7 +25,7 @@ from . import forks, origins
 from .connections import ConnectionShare
 from .origins import Request, numbers
 from .progress import RequestScope
-from .reserve import ALLOW, FIRST_SAMPLES, SAMPLE_EVERY, Endpoint, Reserve, Usage
+from .reserve import ALLOW, FIRST_SAMPLES, REJECT, SAMPLE_EVERY, Endpoint, Reserve, Usage
 from .results import CANCELLED, IGNORED, SUCCESS
 from .scope_counts import Level, ScopeCounts
 from .servers import TASKS, UNKNOWN
@@ -67,17 +67,19 @@ class Pool(Level):
                 self.reusing.pop().reclaim()
 
     def hand_over(self) -> None:
-        """Admits the waiting calls that now have room."""
+        """Admits the waiting calls that now have room. The first one to be rejected is woken, and it wakes the next."""
         without_room = set()
         for worker in tuple(self.waiting):
             alike = (worker.account, worker.request)
             # The rest of a request may have been admitted with an earlier call.
-            if worker not in self.waiting:
+            if alike in without_room or not (wake := self.waiting.get(worker)):
                 continue
-            if alike in without_room or worker.awaits_agent() or worker.admit() != ALLOW:
+            admission = worker.awaits_agent() or worker.admit()
+            if admission != ALLOW:
                 without_room.add(alike)
-            elif wake := self.waiting.get(worker):
+            elif worker in self.waiting:
                 worker.take()
+            if admission in (ALLOW, REJECT):
                 wake()
 
 

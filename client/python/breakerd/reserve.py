@@ -119,6 +119,7 @@ class Endpoint:
     is_rejected: bool = False  # Whether a call has been rejected since it last answered in time.
     answered_at: int = 0  # When it last answered at any speed, and until when that shows it answering through a shortage.
     answering_until: int = 0
+    answer_due: int | None = None  # Until when calls wait for its next answer.
     shortage: _Shortage | None = None
     crowds: dict[bool, _Crowd] = field(default_factory=dict)  # By whether the calls have a scope.
 
@@ -126,6 +127,13 @@ class Endpoint:
         """Ends the crowds once the service has room, and the name's wait is over."""
         if self.crowds and usage.alone().has_room() and not (usage.own_waiting or self.shortage):
             self.crowds.clear()
+
+    def awaits_answer(self, now: int, requests: Usage) -> int | None:
+        """Returns until when a call waits for the name's next answer, if the waiting requests fit the share."""
+        if self.is_rejected or not requests.with_more(requests.own_waiting).has_room():
+            return None
+        self.answer_due = self.answer_due or now + SILENCE_MAX
+        return self.answer_due if now < self.answer_due else None
 
     def as_suspect(self, now: int, usage: Usage) -> Usage:
         """Counts a call in flight for a name that has just been slow."""
@@ -179,10 +187,13 @@ class Reserve:
         if self._passes_in_crowd(endpoint, now, usage, queue) or self._may_fill(endpoint):
             return ALLOW
         # Within its share, it leaves workers to the others.
-        usage = self._count(endpoint, now, usage)
+        requests, usage = usage, self._count(endpoint, now, usage)
         strict, may_extend = self._share(endpoint, now, usage)
         if strict.has_room() or (may_extend and strict.has_extended_room()):
             return ALLOW
+        # If only parallel calls are in its way, their first answer shows that they are not locked.
+        if usage.own > requests.own and (until := endpoint.awaits_answer(now, requests)):
+            return until
         # A pause costs no call.
         shortages = self._begin_shortage(endpoint, now, usage)
         deadline = min(of.since for of in shortages) + self.patience()
@@ -222,9 +233,9 @@ class Reserve:
         endpoint.suspect_until = now + took if is_slow else 0
         is_needed = is_short or endpoint.shortage is not None
         if is_answer:
-            # Longer calls may be queueing for connections, and take them from the siblings.
-            keeps_up = is_needed and took <= self.patience() * 2
-            endpoint.answered_at, endpoint.answering_until = now, now + max(took, slow) if keeps_up else 0
+            is_awaited = is_needed or endpoint.answer_due is not None
+            endpoint.answering_until = now + max(took, slow) if is_awaited else 0
+            endpoint.answered_at, endpoint.answer_due = now, None
         # A crowd of slow calls has been served, so the next one may wait again.
         if is_answer and endpoint.crowds and not (endpoint.is_rejected or usage.own or usage.own_waiting):
             self.shortage = endpoint.shortage = None
@@ -262,8 +273,9 @@ class Reserve:
         since = min((of.since for of in (self.shortage, endpoint.shortage) if of), default=now)
         crowd.is_overtaken |= (self._sibling_prompt_at(endpoint) or 0) > since + self.slow()
         crowd.is_fan_out |= not usage.is_scoped and queue.has_settled(now, usage, self.patience())
-        # The first answers may belong to calls from before a lock.
-        is_answering = now < endpoint.answering_until and endpoint.answered_at > queue.since + self.slow()
+        # The first answers may belong to calls from before a lock, and long ones may be queueing for connections.
+        keeps_up = now < endpoint.answering_until <= endpoint.answered_at + self.patience() * 2
+        is_answering = keeps_up and endpoint.answered_at > queue.since + self.slow()
         are_siblings_stuck = now >= since + self.patience() and usage.own > usage.endpoint
         has_healthy_sibling = crowd.is_overtaken or (self._has_sibling(endpoint, now) and not are_siblings_stuck)
         return is_answering or (not self.has_hung and (crowd.is_fan_out or not has_healthy_sibling))
@@ -318,6 +330,7 @@ USUALLY = 1 / 3
 PATIENCE_MIN, PATIENCE_FACTOR = 750_000_000, 4
 BURST_MIN, QUIET_GAPS, GAPS_PER_CALL = 20_000_000, 20, 3
 TASK_PATIENCE = 10_000_000_000
+SILENCE_MAX = 10_000_000_000
 AGENT_WAIT = 250_000_000
 PROMPT_FOR = 60_000_000_000
 SLOW_MIN, SLOW_FACTOR = 100_000_000, 3

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from .reserve import ALLOW, PROMPT_FOR, REJECT, Reserve, Usage
+from .reserve import ALLOW, PROMPT_FOR, REJECT, SILENCE_MAX, Reserve, Usage
 
 
 @dataclass(slots=True)
@@ -51,6 +51,3 @@ class ServicePool:
 
     def _sibling_answered_at(self, name: PooledName) -> int | None:
         return self.answered_at[self.answered_at[0] == name.answered_at]
-
-
-SILENCE_MAX = 10_000_000_000

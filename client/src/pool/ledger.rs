@@ -195,12 +195,14 @@ impl Ledger {
         self.settle(Instant::now());
         let reports = self.reports.take(due, |name| {
             let (share, root) = (&self.shares[name], &self.roots[self.shares[name].root]);
-            let parallel = self.scopes.parallel_calls(Level::Name(name));
+            // The agent shows the service's own pool if that is the full one, or the only known one.
+            let is_of_connections = share.pooled.is_beyond_share() || self.size.workers == 0;
+            let parallel = if is_of_connections { 0 } else { self.scopes.parallel_calls(Level::Name(name)) };
             PoolReport {
                 service: share.entry.path().to_owned(),
                 workers: self.size.workers,
                 source: self.size.source,
-                held: share.held() - if root.connections().is_some() { 0 } else { parallel },
+                held: share.held() - parallel,
                 details: Some(PoolDetails { learned: root.reserve.learned(), ..PoolDetails::default() }),
                 connections: root.connections(),
                 ..PoolReport::default()

@@ -14,7 +14,7 @@
 
 use std::time::Duration;
 
-use super::{Admission, PROMPT_FOR, Reserve, Usage};
+use super::{Admission, PROMPT_FOR, Reserve, SILENCE_MAX, Usage};
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct ServicePool {
@@ -93,5 +93,3 @@ impl ServicePool {
         self.answered_at[usize::from(self.answered_at[0] == name.answered_at)]
     }
 }
-
-const SILENCE_MAX: Duration = Duration::from_secs(10);

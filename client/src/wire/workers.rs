@@ -20,7 +20,7 @@ pub struct PoolReport {
     pub group: u64,
     /// In a shared pool, the most workers that this process has.
     pub threads: u32,
-    /// The service's calls in flight. Those of one request count once, unless it has a pool of its own.
+    /// The service's calls in flight. Those of one request count once, unless they fill its own pool.
     pub held: u32,
     /// The calls that the client has rejected for this pool since its last report, and those that shadow mode allowed.
     pub rejected: u32,

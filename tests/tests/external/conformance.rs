@@ -109,6 +109,7 @@ macro_rules! suite {
                 workers::requests_with_parallel_calls_stop_at_the_share,
                 workers::the_parallel_calls_of_a_request_hold_one_worker,
                 workers::parallel_calls_to_a_locked_table_leave_connections_to_another,
+                workers::slow_parallel_calls_beside_another_name_wait_for_their_first_answer,
                 workers::a_burst_of_slow_calls_that_answer_loses_nothing,
                 workers::a_new_process_starts_from_what_the_agent_knows,
                 workers::without_a_size_calls_wait_through_a_pause_and_are_rejected_in_a_hang,

@@ -131,6 +131,11 @@ pub(crate) fn parallel_calls_to_a_locked_table_leave_connections_to_another(lang
     assert_eq!(application.call("db/products", "ok"), "ok");
 }
 
+pub(crate) fn slow_parallel_calls_beside_another_name_wait_for_their_first_answer(language: Language) {
+    let (_agent, mut application) = start(language, &policy(""), "8", &["db/orders", "db/products"]);
+    assert_eq!(application.ask("requests db/orders 4 4 1500 scoped"), "16");
+}
+
 pub(crate) fn a_burst_of_slow_calls_that_answer_loses_nothing(language: Language) {
     for scope in ["plain", "scoped"] {
         let (_agent, mut application) = start(language, &policy(""), "10", &["db/orders", "db/products"]);

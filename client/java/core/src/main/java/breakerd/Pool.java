@@ -93,10 +93,10 @@ final class Pool {
     return counted - scopes.extraCalls() + slots.taken() + queued;
   }
 
-  /** Counts the workers that a name holds, or its connections if its service has a pool of its own. */
+  /** Counts the workers that a name holds, or its connections if they fill its share of its service's pool. */
   synchronized int reportedHeld(PoolShare share) {
     scopedSlots.claimAll(this::vacateSlot);
-    return usage(share).endpoint() - (share.hasServicePool() ? 0 : share.scopes.extraCalls());
+    return usage(share).endpoint() - (share.pooled.isBeyondShare() ? 0 : share.scopes.extraCalls());
   }
 
   private void nest(Worker worker, Grant enclosing) {

@@ -6,6 +6,7 @@ package breakerd;
  */
 final class Reserve {
   static final long PROMPT_FOR = 60_000_000_000L;
+  static final long SILENCE_MAX = 10_000_000_000L;
   static final long NEVER = -1;
 
   private static final double USUALLY = 1.0 / 3;
@@ -52,6 +53,7 @@ final class Reserve {
     private boolean isExtended;
     private long answeredAt;
     private long answeringUntil;
+    private long answerDue = NEVER;
     private boolean isRejected;
     private volatile Shortage shortage;
 
@@ -61,6 +63,15 @@ final class Reserve {
 
     private Usage asSuspect(long now, Usage usage) {
       return now < suspectUntil && usage.own() == 0 ? usage.holding(usage.total(), 1) : usage;
+    }
+
+    /** Returns whether a call waits until {@code answerDue}, which it may while the waiting requests fit the share. */
+    private boolean awaitsAnswer(long now, Usage requests) {
+      if (isRejected || !requests.withMore(requests.ownWaiting()).hasRoom()) {
+        return false;
+      }
+      answerDue = answerDue == NEVER ? now + SILENCE_MAX : answerDue;
+      return now < answerDue;
     }
 
     private boolean hasCrowd() {
@@ -149,10 +160,16 @@ final class Reserve {
       return Admission.ALLOW;
     }
     // Within its share, it leaves workers to the others.
+    Usage requests = usage;
     usage = count(endpoint, now, usage);
     Share share = share(endpoint, now, usage);
     if (share.hasRoom()) {
       return Admission.ALLOW;
+    }
+    // If only parallel calls are in its way, their first answer shows that they are not locked.
+    if (usage.own() > requests.own() && endpoint.awaitsAnswer(now, requests)) {
+      waitUntil = endpoint.answerDue;
+      return Admission.WAIT;
     }
     // A pause costs no call.
     Shortage shared = beginShortage(endpoint, now, usage);
@@ -213,10 +230,9 @@ final class Reserve {
     endpoint.suspectUntil = isSlow ? now + took : 0;
     boolean isNeeded = isShort || endpoint.shortage != null;
     if (isAnswer) {
-      // Longer calls may be queueing for connections, and take them from the siblings.
-      boolean keepsUp = isNeeded && took <= patience() * 2;
+      endpoint.answeringUntil = isNeeded || endpoint.answerDue != NEVER ? now + Math.max(took, slow) : 0;
       endpoint.answeredAt = now;
-      endpoint.answeringUntil = keepsUp ? now + Math.max(took, slow) : 0;
+      endpoint.answerDue = NEVER;
     }
     // A crowd of slow calls has been served, so the next one may wait again.
     if (isAnswer && endpoint.hasCrowd() && !endpoint.isRejected && usage.own() + usage.ownWaiting() == 0) {
@@ -265,8 +281,9 @@ final class Reserve {
     crowd.isOvertaken |= siblingPromptAt(endpoint) > since + slow();
     crowd.isFanOut |= !usage.isScoped() && queue.hasSettled(now, usage, patience());
 
-    // The first answers may belong to calls from before a lock.
-    boolean isAnswering = now < endpoint.answeringUntil && endpoint.answeredAt > queue.since + slow();
+    // The first answers may belong to calls from before a lock, and long ones may be queueing for connections.
+    boolean keepsUp = now < endpoint.answeringUntil && endpoint.answeringUntil <= endpoint.answeredAt + patience() * 2;
+    boolean isAnswering = keepsUp && endpoint.answeredAt > queue.since + slow();
     boolean areSiblingsStuck = now >= since + patience() && usage.own() > usage.endpoint();
     boolean hasHealthySibling = crowd.isOvertaken || hasSibling(endpoint, now) && !areSiblingsStuck;
     return isAnswering || !hasHung && (crowd.isFanOut || !hasHealthySibling);

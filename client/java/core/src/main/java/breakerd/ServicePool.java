@@ -6,7 +6,6 @@ import breakerd.Reserve.Admission;
 
 /** A service's own pool: a port of client/src/reserve/service_pool.rs, which specifies the rule. Its owner provides the lock. */
 final class ServicePool {
-  private static final long SILENCE_MAX = 10_000_000_000L;
 
   /** Zero if the application has stated none. */
   volatile int size;
@@ -61,7 +60,7 @@ final class ServicePool {
       waitUntil = since + patience;
       return Admission.WAIT;
     }
-    waitUntil = Math.max(since, sibling) + SILENCE_MAX;
+    waitUntil = Math.max(since, sibling) + Reserve.SILENCE_MAX;
     if (now >= waitUntil) {
       return Admission.ALLOW;
     }
