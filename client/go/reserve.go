@@ -237,7 +237,9 @@ func (r *reserve) passesInCrowd(e *endpoint, now time.Duration, u usage) bool {
 	if u.isScoped {
 		c = &e.scopedCrowd
 	}
-	if e.isRejected || !c.exists && !u.isCrowded() {
+	// After its wait, only shadow mode lets calls add up.
+	begins := u.isCrowded() && (e.shortage == nil || now < e.shortage.since+r.patience())
+	if e.isRejected || !c.exists && !begins {
 		return false
 	}
 	since := now

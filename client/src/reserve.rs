@@ -299,7 +299,9 @@ impl Reserve {
     /// sibling, unless its calls are a fan-out, which ends by itself.
     fn passes_in_crowd(&self, endpoint: &mut Endpoint, now: Duration, usage: Usage, queue: Queue) -> bool {
         let kind = usize::from(usage.is_scoped);
-        let crowd = endpoint.crowds[kind].or(usage.is_crowded().then(Crowd::default));
+        // After its wait, only shadow mode lets calls add up.
+        let begins = usage.is_crowded() && endpoint.shortage.is_none_or(|of| now < of.since + self.patience());
+        let crowd = endpoint.crowds[kind].or(begins.then(Crowd::default));
         let Some(mut crowd) = crowd.filter(|_| !endpoint.is_rejected) else { return false };
         let since = self.shortage.iter().chain(&endpoint.shortage).map(|of| of.since).min().unwrap_or(now);
         crowd.is_overtaken |= self.sibling_prompt_at(endpoint) > Some(since + self.slow());

@@ -1,5 +1,6 @@
-# Nine of twelve instances hang until a long timeout. Their calls start the limit on overdue calls, which must end once
-# the callers avoid them.
+# Nine of twelve instances hang until a long timeout.
+#
+# Their calls start the limit on overdue calls, which must end once the callers avoid them.
 name: instance-long-hang
 twin: choice
 duration: 85s

@@ -1,6 +1,6 @@
-# Each page makes two calls at once to a service that hangs. The reserve counts them as one request, so workers stay free.
+# Each page makes two calls at once to a service that hangs, and workers stay free for other pages.
 #
-# With `scope: off`, they look like one wide fan-out, and take all workers.
+# The reserve counts them as one request. With `scope: off`, they look like one wide fan-out, and take all workers.
 name: parallel-hang
 duration: 80s
 hosts: 3

@@ -209,7 +209,9 @@ export class Reserve {
    */
   private passesInCrowd(endpoint: Endpoint, now: number, usage: Usage, queue: Queue): boolean {
     const kind = usage.isScoped ? "scopedCrowd" : "crowd";
-    if (endpoint.isRejected || (!endpoint[kind] && !isCrowded(usage))) return false;
+    // After its wait, only shadow mode lets calls add up.
+    const begins = isCrowded(usage) && now < (endpoint.shortage?.since ?? now) + this.patience;
+    if (endpoint.isRejected || (!endpoint[kind] && !begins)) return false;
     const crowd = (endpoint[kind] ??= { isOvertaken: false, isFanOut: false });
     const since = Math.min(this.shortage?.since ?? now, endpoint.shortage?.since ?? now);
     crowd.isOvertaken ||= this.siblingPromptAt(endpoint) > since + this.slow;

@@ -267,7 +267,9 @@ class Reserve:
 
     def _passes_in_crowd(self, endpoint: Endpoint, now: int, usage: Usage, queue: _Queue) -> bool:
         """A name that does not answer leaves room to a healthy sibling, unless its calls are a fan-out."""
-        if endpoint.is_rejected or not (usage.is_crowded() or usage.is_scoped in endpoint.crowds):
+        # After its wait, only shadow mode lets calls add up.
+        begins = usage.is_crowded() and (endpoint.shortage is None or now < endpoint.shortage.since + self.patience())
+        if endpoint.is_rejected or not (begins or usage.is_scoped in endpoint.crowds):
             return False
         crowd = endpoint.crowds.setdefault(usage.is_scoped, _Crowd())
         since = min((of.since for of in (self.shortage, endpoint.shortage) if of), default=now)

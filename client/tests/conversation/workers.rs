@@ -106,13 +106,12 @@ async fn the_last_max_concurrent_limits_a_pool_of_unknown_size() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn scopes_tell_a_fan_out_from_a_queue() {
+async fn neither_a_crowd_of_scopes_nor_the_calls_of_one_wait() {
     let (client, _log) = pool(8, WELCOME, "pay").await;
     let began = Instant::now();
     let timed = async || (client.acquire("pay").await, began.elapsed());
     let requests = join_all((0..20).map(|_| request::scope(timed()))).await;
-    assert_eq!(requests.iter().filter(|(_, waited)| *waited < 750 * MS).count(), 6);
-    assert!(requests.iter().all(|(permit, _)| permit.is_ok()));
+    assert!(requests.iter().all(|(permit, waited)| permit.is_ok() && waited.is_zero()));
 
     let (client, _log) = pool(8, WELCOME, "pay").await;
     let call = async |number| {

@@ -79,12 +79,12 @@ final class Reserve {
     }
 
     /** Returns the crowd of the call that asks, which may begin with it, or null. */
-    private Crowd joinCrowd(Usage usage) {
+    private Crowd joinCrowd(Usage usage, boolean begins) {
       if (usage.isScoped()) {
-        scopedCrowd = scopedCrowd == null && usage.isCrowded() ? new Crowd() : scopedCrowd;
+        scopedCrowd = scopedCrowd == null && begins ? new Crowd() : scopedCrowd;
         return scopedCrowd;
       }
-      unscopedCrowd = unscopedCrowd == null && usage.isCrowded() ? new Crowd() : unscopedCrowd;
+      unscopedCrowd = unscopedCrowd == null && begins ? new Crowd() : unscopedCrowd;
       return unscopedCrowd;
     }
 
@@ -273,7 +273,9 @@ final class Reserve {
    * unless its calls are a fan-out, which ends by itself.
    */
   private boolean passesInCrowd(Endpoint endpoint, long now, Usage usage) {
-    Crowd crowd = endpoint.isRejected ? null : endpoint.joinCrowd(usage);
+    // After its wait, only shadow mode lets calls add up.
+    boolean begins = usage.isCrowded() && (endpoint.shortage == null || now < endpoint.shortage.since + patience());
+    Crowd crowd = endpoint.isRejected ? null : endpoint.joinCrowd(usage, begins);
     if (crowd == null) {
       return false;
     }
