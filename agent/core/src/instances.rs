@@ -73,11 +73,6 @@ impl Instances {
         self.services.get_mut(service).map(|siblings| &mut siblings.outliers)
     }
 
-    /// See [`Siblings::record_limit`].
-    pub fn record_limit(&mut self, service: &str) {
-        self.services.get_mut(service).into_iter().for_each(Siblings::record_limit);
-    }
-
     pub fn deadline(&self) -> Option<MonoTime> {
         self.deadline
     }

@@ -10,9 +10,7 @@ use super::Driver;
 use crate::core::breaker::state::StateKind;
 use crate::core::cluster::Authority;
 use crate::core::digest::Liveness;
-use crate::core::instances::{
-    AUDIENCE_MAX, Evidence, Faults, Observation, Siblings, is_instance, is_weighted, observation_of,
-};
+use crate::core::instances::{AUDIENCE_MAX, Evidence, Faults, Observation, is_instance, is_weighted, observation_of};
 use crate::core::name::{HostId, ServiceName};
 use crate::core::services::SlotId;
 use crate::core::time::MonoTime;
@@ -77,7 +75,6 @@ impl Driver {
     pub(super) fn review_instances(&mut self, now: MonoTime) {
         for (service, evidence) in self.instances.review(now) {
             self.update_reductions(now, &service);
-            self.review_limit(now, &service);
             if self.choosers.is_followed(&service) {
                 self.push_weights(now, &service);
             }
@@ -89,18 +86,6 @@ impl Driver {
                 // Lost evidence is replaced by the next.
                 self.engine.outlets.questions.try_send(ToPeers::Instances { to, host, service, evidence, faults }).ok();
             }
-        }
-    }
-
-    /// While overdue calls limit a service, its weights avoid them. Once they do, the limit ends.
-    fn review_limit(&mut self, now: MonoTime, service: &ServiceName) {
-        let services = self.engine.services();
-        let is_limited = services.view(service.as_str()).is_some_and(|of| of.backlog_reason().is_some());
-        if is_limited && is_weighted(service, services, &*self.engine.config) {
-            self.instances.record_limit(service.as_str());
-            let avoided = self.instances.of(service.as_str()).map_or(0, Siblings::avoided_calls);
-            let (registry, mut context) = self.engine.context(now);
-            registry.excuse_overdue_calls(&mut context, service.as_str(), avoided);
         }
     }
 

@@ -83,9 +83,7 @@ impl Delay {
     pub(super) fn record_timeout(&mut self, now: MonoTime, took: Duration, usual: UsualLatency) {
         self.timeout = self.timeout.max(Some(took));
         // After a slowdown, the first delayed answer is close to the timeout already.
-        let has_grown = self.first.ended.since(self.first.began) * 2 < took;
-        // A call that far quicker ones have overtaken hung by itself.
-        if self.is_current(now) && has_grown && self.latency() * RUN > took {
+        if self.is_current(now) && self.first.ended.since(self.first.began) * 2 < took {
             self.extend_run(Answer { began: now.before(took), ended: now }, took, usual);
         }
     }

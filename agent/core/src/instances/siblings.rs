@@ -22,8 +22,6 @@ pub struct Siblings {
     /// Whether the service's overload control can reject the calls that the healthy instances cannot carry.
     pub can_reject: bool,
     do_calls_hang: bool,
-    /// Whether calls that still hang at an instance have taken too many of the callers' workers.
-    are_workers_short: bool,
     pub outliers: Outliers,
     /// The most alternatives that a balancer has recently had, and when.
     offered: (u32, MonoTime),
@@ -148,21 +146,6 @@ impl Siblings {
             && self.own.listed.iter().all(|(name, of)| of.run == 0 || self.weights.contains_key(name))
     }
 
-    /// Records that overdue calls limit the service. An instance that holds them then gets no calls to relieve the others.
-    pub fn record_limit(&mut self) {
-        self.are_workers_short = true;
-    }
-
-    /// The overdue calls at instances that callers have turned away from. They say nothing about further calls.
-    pub fn avoided_calls(&self) -> u64 {
-        let (avoided, others): (Vec<_>, Vec<_>) =
-            self.records.iter().partition(|(name, _)| self.weights.get(*name).is_some_and(|of| of.weight < 0.5));
-        // An ordered list may ignore a weight, so another instance must have answered since.
-        let answered_at = others.iter().map(|(_, of)| of.answered_at).max();
-        let has_turned = avoided.iter().all(|(_, of)| Some(of.latest_overdue_at) < answered_at);
-        if has_turned && self.spread() == 0.0 { avoided.iter().map(|(_, of)| of.waiting_calls()).sum() } else { 0 }
-    }
-
     /// Whether no balancer has used it for minutes.
     pub fn is_forgotten(&self, now: MonoTime) -> bool {
         self.records.is_empty() && now.since(self.offered.1) >= FORGOTTEN_AFTER
@@ -188,28 +171,24 @@ impl Siblings {
         // One peer may have a bad link, or lie.
         let do_peers_see_queue = self.peers.values().filter(|peer| peer.has_queue).count() > 1;
         self.load.review(elapsed, &self.weights, do_peers_see_queue);
-        self.are_workers_short &= self.can_reject && self.records.values().any(Record::holds_calls);
         // The runs of peers can add up by chance, so only this host's own calls keep the floor from an instance.
-        for (name, of) in &mut self.weights {
-            let is_useless =
-                |own: &Record| of.is_failing && own.is_unanswered() || self.are_workers_short && own.holds_calls();
-            if !self.records.get(name).is_some_and(is_useless) {
-                of.weight = of.weight.max(self.load.floor());
-            }
+        let is_unanswered = |name: &str| self.records.get(name).is_some_and(Record::is_unanswered);
+        for (_, of) in self.weights.iter_mut().filter(|(name, of)| !(of.is_failing && is_unanswered(name))) {
+            of.weight = of.weight.max(self.load.floor());
         }
-        self.do_calls_hang = self.do_calls_hang();
+        self.do_calls_hang = self.do_calls_hang(now);
         self.has_news = false;
         self.share(now)
     }
 
     /// Whether calls to sick instances hold many workers, or have a long timeout. That is remembered while any instance fails.
-    fn do_calls_hang(&self) -> bool {
-        let sick = || self.weights.keys().filter_map(|name| self.records.get(name));
-        let is_harmful = self.are_workers_short || self.weights.values().any(|of| of.is_failing);
-        is_harmful
+    fn do_calls_hang(&self, now: MonoTime) -> bool {
+        let slow_after = self.load.slow_after().unwrap_or_default();
+        let mut sick = self.weights.keys().filter_map(|name| self.records.get(name));
+        self.weights.values().any(|of| of.is_failing)
             && (self.do_calls_hang
-                || sick().any(Record::holds_calls)
-                || sick().map(Record::waiting_calls).sum::<u64>() >= PILE)
+                || sick.clone().map(Record::overdue_calls).sum::<u64>() >= PILE
+                || sick.any(|of| of.holds_calls(now, slow_after)))
     }
 
     fn age(&mut self, now: MonoTime, age: Duration) {
@@ -218,18 +197,10 @@ impl Siblings {
         self.records.retain(|_, of| now.since(of.called_at) < FORGOTTEN_AFTER);
         let slow_after = self.load.slow_after().unwrap_or_default();
         self.own.listed.retain(|name, _| self.records.contains_key(name));
-        for (of, record) in self.own.listed.values_mut().zip(self.records.values_mut()) {
-            // A proxy also reports calls that its clients have abandoned as overdue.
-            if self.offered.0 > 0 {
-                record.review(now, slow_after);
-            }
+        for (of, record) in self.own.listed.values_mut().zip(self.records.values()) {
             of.run = record.run(now, slow_after);
-            if let Some(slow) = record.silence(now, self.answered_at, slow_after) {
-                (of.counts.good, of.counts.slow) = (0.0, of.counts.slow.max(slow - of.counts.failed));
-            }
-            // Until their timeout, they would otherwise look no worse than the answers of a distant sibling.
-            if record.holds_calls() {
-                of.counts = of.counts.with_overdue_failed(record.waiting_calls() as f64);
+            if let Some(slow) = record.silence(self.answered_at, slow_after) {
+                (of.counts.good, of.counts.slow) = (0.0, of.counts.slow.max(slow));
             }
         }
     }
@@ -281,7 +252,7 @@ impl Siblings {
     fn condition(&self, instance: &str) -> Condition {
         if Comparison::fails(instance, &self.own, self.peers.values()) {
             Condition::Failing
-        } else if self.weights.contains_key(instance) || self.records.get(instance).is_some_and(Record::holds_calls) {
+        } else if self.weights.contains_key(instance) {
             Condition::Reduced
         } else {
             Condition::Healthy

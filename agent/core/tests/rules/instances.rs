@@ -148,62 +148,6 @@ fn a_queue_spreads_no_calls_to_a_frozen_instance_if_they_can_be_rejected() {
     }
 }
 
-/// Two instances get ten calls a second each. For 6 s, `sick` reports every other call to one of them.
-fn beside_a_growing_queue(is_limited: bool, sick: impl Fn(&mut Siblings, MonoTime)) -> Siblings {
-    let answer =
-        |ms| Observation::Answered { took: Some(Duration::from_millis(ms)), was_overdue: false, is_ignored: false };
-    let mut siblings = Siblings::new(MonoTime::START);
-    siblings.can_reject = true;
-    for step in 0..120_u64 {
-        let now = MonoTime::from_millis(step * 100);
-        siblings.offer(now, 2);
-        match step {
-            30..90 if step % 2 == 0 => sick(&mut siblings, now),
-            ..90 => siblings.record(now, "sick", answer(50), 1),
-            _ => {}
-        }
-        siblings.record(now, "healthy", answer(50 + 30 * step.saturating_sub(60)), 1);
-        if is_limited && step == 80 {
-            siblings.record_limit();
-        }
-        siblings.review(now);
-    }
-    siblings
-}
-
-#[test]
-fn an_instance_that_hangs_some_calls_relieves_a_queue_until_they_cause_a_limit() {
-    let hang = |siblings: &mut Siblings, now| siblings.record(now, "sick", Observation::Overdue, 1);
-    let (free, limited) = (beside_a_growing_queue(false, hang), beside_a_growing_queue(true, hang));
-    assert_eq!((free.weights()["sick"].weight, free.avoided_calls()), (1.0, 0));
-    assert!(limited.weights()["sick"].weight < 0.01);
-    assert_eq!((limited.spread(), limited.avoided_calls()), (0.0, 30));
-}
-
-#[test]
-fn a_slow_instance_relieves_a_queue_despite_a_limit() {
-    let siblings = beside_a_growing_queue(true, |siblings, now| {
-        let took = Some(Duration::from_millis(1_500));
-        siblings.record(now, "sick", Observation::Overdue, 1);
-        siblings.record(now, "sick", Observation::Answered { took, was_overdue: true, is_ignored: false }, 1);
-    });
-    assert_eq!((siblings.weights()["sick"].weight, siblings.avoided_calls()), (1.0, 0));
-}
-
-#[test]
-fn hanging_instances_do_not_excuse_each_other_and_are_avoided_once_another_answers() {
-    let answer = Observation::Answered { took: None, was_overdue: false, is_ignored: false };
-    let mut siblings = Siblings::new(MonoTime::START);
-    siblings.offer(MonoTime::START, 12);
-    (9..12).for_each(|healthy| siblings.record(MonoTime::START, &healthy.to_string(), answer, 3));
-    (0..9).for_each(|frozen| siblings.record(MonoTime::START, &frozen.to_string(), Observation::Overdue, 2));
-    let now = MonoTime::from_millis(20_000);
-    siblings.review(now);
-    assert_eq!((siblings.weights().len(), siblings.avoided_calls()), (9, 0));
-    siblings.record(now, "9", answer, 1);
-    assert_eq!(siblings.avoided_calls(), 18);
-}
-
 #[test]
 fn frozen_instances_get_no_trickle_while_calls_wait_there_and_return_if_those_never_end() {
     let answer = Observation::Answered { took: None, was_overdue: false, is_ignored: false };
