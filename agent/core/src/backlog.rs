@@ -30,7 +30,7 @@ use long_calls::LongCalls;
 use pool::Pool;
 pub use pool::{CallSource, PoolUpdate, PoolUse};
 use queue::Delay;
-pub use queue::RUN as QUEUE_RUN;
+pub use queue::{Growth, RUN as QUEUE_RUN};
 use relapse::PastHang;
 pub use throttling::SHARE_MIN as THROTTLED_MIN;
 use throttling::Throttling;
@@ -335,6 +335,11 @@ impl Backlog {
             .test_due(now, answer_rate)
             .filter(|since| has_lasted(*since))
             .and_then(|_| self.throttled(now))
+    }
+
+    /// Records that the latency has grown since the service lost instances.
+    pub fn confirm_queue(&mut self, now: MonoTime, growth: Growth) {
+        self.delay.iter_mut().for_each(|delay| delay.confirm(now, growth));
     }
 
     /// Returns where a ramp starts, if a part of the latest calls was throttled.

@@ -19,6 +19,7 @@ mod weight;
 use std::collections::BTreeMap;
 
 use crate::name::{HostId, ServiceName};
+use crate::services::Services;
 use crate::time::MonoTime;
 pub use evidence::{Counts, Evidence, Instance, InstanceEvidence};
 pub use guidance::{ChoiceGuidance, InstanceGuidance, is_weighted, observation_of};
@@ -42,12 +43,16 @@ impl Instances {
         self.services.get(service)
     }
 
-    /// Records how many instances a library chooses from, and whether an overload makes it reject calls.
-    pub fn offer(&mut self, now: MonoTime, service: &ServiceName, instances: u32, can_reject: bool) {
-        self.update(now, service, |siblings| {
-            siblings.offer(now, instances);
-            siblings.can_reject = can_reject;
-        });
+    /// Records how many instances a library chooses from.
+    pub fn offer(&mut self, now: MonoTime, service: &ServiceName, instances: u32) {
+        self.update(now, service, |siblings| siblings.offer(now, instances));
+    }
+
+    /// Records whether an overload would reject a library's calls. A balancer without a guard never asks.
+    pub fn record_guard(&mut self, now: MonoTime, service: &str, services: &Services) {
+        if let Some(siblings) = self.services.get_mut(service) {
+            siblings.can_reject = services.view(service).is_some_and(|of| of.may_limit() && of.is_wanted(now));
+        }
     }
 
     /// Records identical calls to an instance.
@@ -71,6 +76,11 @@ impl Instances {
     /// What operators are told of a service's instances, if this host balances it.
     pub fn outliers_mut(&mut self, service: &str) -> Option<&mut Outliers> {
         self.services.get_mut(service).map(|siblings| &mut siblings.outliers)
+    }
+
+    /// See [`Siblings::record_limit`].
+    pub fn record_limit(&mut self, service: &str) {
+        self.services.get_mut(service).into_iter().for_each(Siblings::record_limit);
     }
 
     pub fn deadline(&self) -> Option<MonoTime> {

@@ -10,7 +10,9 @@ use super::Driver;
 use crate::core::breaker::state::StateKind;
 use crate::core::cluster::Authority;
 use crate::core::digest::Liveness;
-use crate::core::instances::{AUDIENCE_MAX, Evidence, Faults, Observation, is_instance, is_weighted, observation_of};
+use crate::core::instances::{
+    AUDIENCE_MAX, Evidence, Faults, Observation, Siblings, is_instance, is_weighted, observation_of,
+};
 use crate::core::name::{HostId, ServiceName};
 use crate::core::services::SlotId;
 use crate::core::time::MonoTime;
@@ -23,6 +25,7 @@ impl Driver {
         if choices.offered > 0 {
             self.take_offer(now, connection, &service, choices.offered);
         }
+        self.instances.record_guard(now, service.as_str(), self.engine.services());
         let policy = self.engine.config.policy_of(&service);
         for InstanceCalls { instance, calls, was_overdue, end } in choices.calls {
             let seen = end.map_or(Some(Observation::Overdue), |call| observation_of(&policy, &call, was_overdue));
@@ -40,8 +43,7 @@ impl Driver {
     fn take_offer(&mut self, now: MonoTime, connection: ConnectionId, service: &ServiceName, offered: u32) {
         let endpoints = self.engine.services().views_from(service.as_str()).skip(1);
         let forced_open = endpoints.filter(|endpoint| endpoint.state() == StateKind::ForcedOpen).count();
-        let can_reject = self.engine.config.policy_of(service).adaptive_concurrency;
-        self.instances.offer(now, service, offered.saturating_sub(forced_open as u32).max(1), can_reject);
+        self.instances.offer(now, service, offered.saturating_sub(forced_open as u32).max(1));
         let weights = if self.instances.of(service.as_str()).is_some() {
             self.choosers.follow(now, connection, service);
             self.push_weights(now, service)
@@ -75,6 +77,8 @@ impl Driver {
     pub(super) fn review_instances(&mut self, now: MonoTime) {
         for (service, evidence) in self.instances.review(now) {
             self.update_reductions(now, &service);
+            self.review_limit(now, &service);
+            self.review_excess(now, &service);
             if self.choosers.is_followed(&service) {
                 self.push_weights(now, &service);
             }
@@ -86,6 +90,27 @@ impl Driver {
                 // Lost evidence is replaced by the next.
                 self.engine.outlets.questions.try_send(ToPeers::Instances { to, host, service, evidence, faults }).ok();
             }
+        }
+    }
+
+    /// While overdue calls limit a service, its weights avoid them. Once they do, the limit ends.
+    fn review_limit(&mut self, now: MonoTime, service: &ServiceName) {
+        let services = self.engine.services();
+        let is_limited = services.view(service.as_str()).is_some_and(|of| of.backlog_reason().is_some());
+        if is_limited && is_weighted(service, services, &*self.engine.config) {
+            self.instances.record_limit(service.as_str());
+            let avoided = self.instances.of(service.as_str()).map_or(0, Siblings::avoided_calls);
+            let (registry, mut context) = self.engine.context(now);
+            registry.excuse_overdue_calls(&mut context, service.as_str(), avoided);
+        }
+    }
+
+    /// Hands the calls that the healthy instances cannot carry to the overload control.
+    fn review_excess(&mut self, now: MonoTime, service: &ServiceName) {
+        if let Some(growth) = self.instances.of(service.as_str()).and_then(|of| of.unrelieved_growth(now))
+            && is_weighted(service, self.engine.services(), &*self.engine.config)
+        {
+            self.engine.registry.confirm_queue(now, service.as_str(), growth);
         }
     }
 

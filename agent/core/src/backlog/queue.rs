@@ -4,6 +4,7 @@
 //! calls take ever longer. So the calls that begin a delay are the reference for the rest.
 //!
 //! A full worker pool stops that growth, and the requests queue in the caller instead. A shorter queue then counts too.
+//! So it does if instances have died, which makes an overload likely.
 
 use std::time::Duration;
 
@@ -14,6 +15,13 @@ use crate::policy::Rate;
 use crate::reason::Overload;
 use crate::recovery::ramp::{OverloadEntry, with_margin};
 use crate::time::MonoTime;
+
+/// How fast the latency of a service's healthy instances grows.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Growth {
+    Gradual,
+    Steep,
+}
 
 /// A period in which most answers are delayed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -83,8 +91,20 @@ impl Delay {
     pub(super) fn record_timeout(&mut self, now: MonoTime, took: Duration, usual: UsualLatency) {
         self.timeout = self.timeout.max(Some(took));
         // After a slowdown, the first delayed answer is close to the timeout already.
-        if self.is_current(now) && self.first.ended.since(self.first.began) * 2 < took {
+        let has_grown = self.first.ended.since(self.first.began) * 2 < took;
+        // A call that far quicker ones have overtaken hung by itself.
+        if self.is_current(now) && has_grown && self.latency() * RUN > took {
             self.extend_run(Answer { began: now.before(took), ended: now }, took, usual);
+        }
+    }
+
+    /// Takes the delay for a queue, on the evidence of the instances. Gradual growth may be a slowdown, so it counts only
+    /// if calls are about to time out.
+    pub(super) fn confirm(&mut self, now: MonoTime, growth: Growth) {
+        let is_near_timeout = self.timeout.is_some_and(|timeout| with_margin(self.latency()) > timeout);
+        let is_harmful = is_near_timeout || growth == Growth::Steep && self.latency() > QUEUE_MIN;
+        if is_harmful && self.is_current(now) && self.score >= RUN / 2 {
+            self.queue_since.get_or_insert(now);
         }
     }
 

@@ -36,6 +36,11 @@ impl Delay {
         self.onset.mul_f64(GROWTH)
     }
 
+    /// A gradual slowdown rarely reaches this latency so soon.
+    pub(super) fn steeply_grown(&self, now: MonoTime) -> Duration {
+        self.grown() + now.since(self.shown_at).mul_f64(STEEP_SLOPE)
+    }
+
     /// From now on, only growth beyond this latency shows a queue.
     pub(super) fn accept(&mut self, latency: Duration) {
         self.onset = latency;
@@ -50,3 +55,6 @@ const ONSET_CALLS_MIN: usize = 4;
 
 /// The first calls may have been quicker by chance.
 const GROWTH: f64 = 1.2;
+
+/// In seconds per second. A queue grows this fast if the load exceeds the capacity by a tenth.
+const STEEP_SLOPE: f64 = 0.1;

@@ -3,7 +3,7 @@
 //! If they cannot, avoiding a sick instance would make every call time out in their queues. A proportional-integral
 //! controller finds the least *relief* that keeps their latency near its usual value. It first returns calls to the sick
 //! instances that still answer (the *floor*). Then a share of the calls ignores all weights (the *spread*). That only
-//! sheds load, so it needs a latency that keeps growing (`delay`).
+//! sheds load, so it needs a latency that keeps growing (`delay`). Beside a dead instance, a guard rejects the excess instead.
 //!
 //! A gradual slowdown grows too. So relief is on trial until the latency is back: if a queue would have drained by now, it
 //! is withdrawn, and the higher latency is accepted.
@@ -14,6 +14,7 @@ use std::time::Duration;
 use super::delay::{Delay, RUN};
 use super::evidence::Instance;
 use super::weight::Weight;
+use crate::backlog::Growth;
 use crate::time::MonoTime;
 
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -66,6 +67,12 @@ impl Load {
     /// Whether this host's own answers show a queue.
     pub(super) fn has_grown(&self) -> bool {
         self.delay.is_some_and(|delay| self.percentile(RUN, 0) > delay.grown() + JITTER)
+    }
+
+    /// How the latency has grown, if load must be shed for that.
+    pub(super) fn growth(&self, now: MonoTime) -> Option<Growth> {
+        let is_steep = |delay: Delay| self.percentile(RUN, 0) > delay.steeply_grown(now);
+        (self.spread() > 0.0).then(|| if self.delay.is_some_and(is_steep) { Growth::Steep } else { Growth::Gradual })
     }
 
     pub(super) fn record(&mut self, now: MonoTime, instance: &Instance, took: Duration) {

@@ -31,15 +31,28 @@ pub(super) struct Record {
     /// Since its latest answer: the failed calls, and the overdue ones with the time of the first.
     failures: u32,
     overdue: Option<(u32, MonoTime)>,
-    latest_overdue_at: MonoTime,
+    pub(super) latest_overdue_at: MonoTime,
+    pub(super) answered_at: MonoTime,
+    waiting: Waiting,
     latencies: VecDeque<Duration>,
     /// How many of the latest of those belong to ignored answers.
     ignored: usize,
 }
 
+/// The calls that have become overdue since the instance last answered one that was. Prompt answers do not matter.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+struct Waiting {
+    calls: u32,
+    /// Since when none of them has timed out.
+    since: MonoTime,
+    /// Whether several have hung. It outlasts their timeouts, until the instance has recovered.
+    has_hung: bool,
+}
+
 impl Record {
     pub(super) fn add(&mut self, now: MonoTime, observation: Observation, calls: u32) {
         self.called_at = now;
+        self.waiting.add(now, observation, calls);
         match observation {
             Observation::Overdue => {
                 let (overdue, _) = self.overdue.get_or_insert((0, now));
@@ -55,6 +68,7 @@ impl Record {
             }
             Observation::Answered { took, is_ignored, .. } => {
                 (self.failures, self.overdue, self.answers_since) = (0, None, self.answers_since.saturating_add(calls));
+                self.answered_at = now;
                 self.failed_at.take_if(|_| self.answers_since >= ANSWERS_TO_CLEAR);
                 if let Some(took) = took {
                     self.latencies.truncate(LATENCIES - 1);
@@ -68,30 +82,42 @@ impl Record {
     /// The calls that have failed or hung since its latest answer. A long silence counts as more.
     pub(super) fn run(&self, now: MonoTime, slow_after: Duration) -> u32 {
         let hung = self.hung(now, slow_after).map_or(0, |(calls, _)| calls);
-        self.failures.saturating_add(hung.max(self.silence(now, slow_after).unwrap_or_default() as u32))
+        self.failures.saturating_add(hung.max(self.silence(now, now, slow_after).unwrap_or_default() as u32))
     }
 
-    /// Whether calls hang, and none has timed out yet.
-    pub(super) fn holds_calls(&self, now: MonoTime, slow_after: Duration) -> bool {
-        self.failures == 0 && self.hung(now, slow_after).is_some()
+    /// Notes whether its overdue calls hang. Those of a slow instance end as its earlier answers did.
+    pub(super) fn review(&mut self, now: MonoTime, slow_after: Duration) {
+        let patience = slow_after.max(HUNG_AFTER).max(2 * self.slowest().unwrap_or_default());
+        let Waiting { calls, since, has_hung } = &mut self.waiting;
+        *has_hung |= *calls > 1 && now.since(*since) >= patience;
+        let has_recovered = *calls == 0 && self.failed_at.is_none();
+        // The end of a cancelled call is not observed.
+        if has_recovered || now.since(self.latest_overdue_at) >= 2 * WAITING_MAX {
+            self.waiting = Waiting::default();
+        }
+    }
+
+    /// Whether some or all of its calls hold their workers until a long timeout.
+    pub(super) fn holds_calls(&self) -> bool {
+        self.waiting.has_hung
+    }
+
+    pub(super) fn waiting_calls(&self) -> u64 {
+        self.waiting.calls.into()
     }
 
     /// Whether several calls have failed or are overdue since its latest answer.
     pub(super) fn is_unanswered(&self) -> bool {
-        u64::from(self.failures) + self.overdue_calls() > 1
-    }
-
-    pub(super) fn overdue_calls(&self) -> u64 {
-        self.overdue.map_or(0, |(calls, _)| calls.into())
+        self.failures.saturating_add(self.overdue.map_or(0, |(calls, _)| calls)) > 1
     }
 
     /// The fewest slow calls that its silence stands for. A balancer avoids an instance at which its calls hang, so no
-    /// new evidence would show that it is still frozen.
-    pub(super) fn silence(&self, until: MonoTime, slow_after: Duration) -> Option<f64> {
-        let (calls, since) = self.hung(until, slow_after)?;
+    /// new evidence would show that it is still frozen. The number grows only `until` a sibling's latest answer.
+    pub(super) fn silence(&self, now: MonoTime, until: MonoTime, slow_after: Duration) -> Option<f64> {
+        let (calls, since) = self.hung(if self.holds_calls() { now } else { until }, slow_after)?;
         let waiting = if until.since(self.latest_overdue_at) < WAITING_MAX { calls.min(WAITING_CALLS_MAX) } else { 1 };
         let periods = until.since(since).div_duration_f64(2 * slow_after.max(HUNG_AFTER));
-        Some((f64::from(calls) * periods).min(f64::from(waiting) * SILENCE_MAX))
+        Some((f64::from(calls) * periods.max(1.0)).min(f64::from(waiting) * SILENCE_MAX))
     }
 
     fn hung(&self, now: MonoTime, slow_after: Duration) -> Option<(u32, MonoTime)> {
@@ -114,6 +140,22 @@ impl Record {
     /// The latency of its slowest recent answer, which allows for operations of different cost.
     pub(super) fn slowest(&self) -> Option<Duration> {
         self.latencies.iter().max().copied()
+    }
+}
+
+impl Waiting {
+    fn add(&mut self, now: MonoTime, observation: Observation, calls: u32) {
+        match observation {
+            Observation::Overdue => {
+                self.since = if self.calls == 0 { now } else { self.since };
+                self.calls = self.calls.saturating_add(calls);
+            }
+            Observation::Answered { was_overdue: true, .. } => *self = Self::default(),
+            Observation::Failed { was_overdue: true } => {
+                (self.calls, self.since) = (self.calls.saturating_sub(calls), now);
+            }
+            Observation::Answered { .. } | Observation::Failed { .. } => {}
+        }
     }
 }
 

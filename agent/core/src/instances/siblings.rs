@@ -8,6 +8,7 @@ use super::load::Load;
 use super::outliers::Outliers;
 use super::record::{Observation, Record};
 use super::weight::{Comparison, Condition, EXCESS_MAX, Weight};
+use crate::backlog::Growth;
 use crate::name::HostId;
 use crate::time::MonoTime;
 
@@ -21,7 +22,10 @@ pub struct Siblings {
     load: Load,
     /// Whether the service's overload control can reject the calls that the healthy instances cannot carry.
     pub can_reject: bool,
-    do_calls_hang: bool,
+    /// Whether it must, because a sick instance would not serve them either.
+    must_reject: bool,
+    /// Whether calls that still hang at an instance have taken too many of the callers' workers.
+    are_workers_short: bool,
     pub outliers: Outliers,
     /// The most alternatives that a balancer has recently had, and when.
     offered: (u32, MonoTime),
@@ -67,8 +71,7 @@ impl Siblings {
 
     /// The share of calls that go to a random instance, because the healthy ones cannot carry them.
     pub fn spread(&self) -> f64 {
-        if self.do_calls_hang && self.can_reject {
-            // Each such call would hold a worker until its timeout.
+        if self.must_reject {
             0.0
         } else if self.weights.is_empty() && self.ignoring().next().is_some() {
             // Quick answers would make that instance the least busy one.
@@ -76,6 +79,11 @@ impl Siblings {
         } else {
             self.load.spread()
         }
+    }
+
+    /// How the latency of the healthy instances grows, if only rejections can relieve them.
+    pub fn unrelieved_growth(&self, now: MonoTime) -> Option<Growth> {
+        self.load.growth(now).filter(|_| self.must_reject)
     }
 
     /// The weight that instances keep for the same reason, while they still answer.
@@ -146,6 +154,21 @@ impl Siblings {
             && self.own.listed.iter().all(|(name, of)| of.run == 0 || self.weights.contains_key(name))
     }
 
+    /// Records that overdue calls limit the service. An instance that holds them then gets no calls to relieve the others.
+    pub fn record_limit(&mut self) {
+        self.are_workers_short = true;
+    }
+
+    /// The overdue calls at instances that callers have turned away from. They say nothing about further calls.
+    pub fn avoided_calls(&self) -> u64 {
+        let (avoided, others): (Vec<_>, Vec<_>) =
+            self.records.iter().partition(|(name, _)| self.weights.get(*name).is_some_and(|of| of.weight < 0.5));
+        // An ordered list may ignore a weight, so another instance must have answered since.
+        let answered_at = others.iter().map(|(_, of)| of.answered_at).max();
+        let has_turned = avoided.iter().all(|(_, of)| Some(of.latest_overdue_at) < answered_at);
+        if has_turned && self.spread() == 0.0 { avoided.iter().map(|(_, of)| of.waiting_calls()).sum() } else { 0 }
+    }
+
     /// Whether no balancer has used it for minutes.
     pub fn is_forgotten(&self, now: MonoTime) -> bool {
         self.records.is_empty() && now.since(self.offered.1) >= FORGOTTEN_AFTER
@@ -171,24 +194,18 @@ impl Siblings {
         // One peer may have a bad link, or lie.
         let do_peers_see_queue = self.peers.values().filter(|peer| peer.has_queue).count() > 1;
         self.load.review(elapsed, &self.weights, do_peers_see_queue);
+        self.are_workers_short &= self.can_reject && self.records.values().any(Record::holds_calls);
         // The runs of peers can add up by chance, so only this host's own calls keep the floor from an instance.
-        let is_unanswered = |name: &str| self.records.get(name).is_some_and(Record::is_unanswered);
-        for (_, of) in self.weights.iter_mut().filter(|(name, of)| !(of.is_failing && is_unanswered(name))) {
-            of.weight = of.weight.max(self.load.floor());
+        for (name, of) in &mut self.weights {
+            let is_useless =
+                |own: &Record| of.is_failing && own.is_unanswered() || self.are_workers_short && own.holds_calls();
+            if !self.records.get(name).is_some_and(is_useless) {
+                of.weight = of.weight.max(self.load.floor());
+            }
         }
-        self.do_calls_hang = self.do_calls_hang(now);
+        self.must_reject = self.are_workers_short || self.can_reject && self.weights.values().any(|of| of.is_failing);
         self.has_news = false;
         self.share(now)
-    }
-
-    /// Whether calls to sick instances hold many workers, or have a long timeout. That is remembered while any instance fails.
-    fn do_calls_hang(&self, now: MonoTime) -> bool {
-        let slow_after = self.load.slow_after().unwrap_or_default();
-        let mut sick = self.weights.keys().filter_map(|name| self.records.get(name));
-        self.weights.values().any(|of| of.is_failing)
-            && (self.do_calls_hang
-                || sick.clone().map(Record::overdue_calls).sum::<u64>() >= PILE
-                || sick.any(|of| of.holds_calls(now, slow_after)))
     }
 
     fn age(&mut self, now: MonoTime, age: Duration) {
@@ -197,10 +214,18 @@ impl Siblings {
         self.records.retain(|_, of| now.since(of.called_at) < FORGOTTEN_AFTER);
         let slow_after = self.load.slow_after().unwrap_or_default();
         self.own.listed.retain(|name, _| self.records.contains_key(name));
-        for (of, record) in self.own.listed.values_mut().zip(self.records.values()) {
+        for (of, record) in self.own.listed.values_mut().zip(self.records.values_mut()) {
+            // A proxy also reports calls that its clients have abandoned as overdue.
+            if self.offered.0 > 0 {
+                record.review(now, slow_after);
+            }
             of.run = record.run(now, slow_after);
-            if let Some(slow) = record.silence(self.answered_at, slow_after) {
-                (of.counts.good, of.counts.slow) = (0.0, of.counts.slow.max(slow));
+            if let Some(slow) = record.silence(now, self.answered_at, slow_after) {
+                (of.counts.good, of.counts.slow) = (0.0, of.counts.slow.max(slow - of.counts.failed));
+            }
+            // Until their timeout, they would otherwise look no worse than the answers of a distant sibling.
+            if record.holds_calls() {
+                of.counts = of.counts.with_overdue_failed(record.waiting_calls() as f64);
             }
         }
     }
@@ -252,7 +277,7 @@ impl Siblings {
     fn condition(&self, instance: &str) -> Condition {
         if Comparison::fails(instance, &self.own, self.peers.values()) {
             Condition::Failing
-        } else if self.weights.contains_key(instance) {
+        } else if self.weights.contains_key(instance) || self.records.get(instance).is_some_and(Record::holds_calls) {
             Condition::Reduced
         } else {
             Condition::Healthy
@@ -303,9 +328,6 @@ pub const LISTED_MAX: usize = 32;
 
 /// A lone bad call exceeds this only on a host that has too few calls to judge by.
 const SUSPECT: f64 = 0.25;
-
-/// A few more calls that hang would start the limit on overdue calls, which rejects far more than the excess.
-const PILE: u64 = 10;
 
 /// As for the endpoints of a service.
 const FEW: usize = 4;

@@ -20,7 +20,7 @@ pub struct Weight {
 pub(super) enum Condition {
     #[default]
     Healthy,
-    /// It still answers, but gets less than its share, or ignores its calls.
+    /// It still answers, but gets less than its share, ignores its calls, or lets some of them hang.
     Reduced,
     Failing,
 }

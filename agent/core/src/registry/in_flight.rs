@@ -138,7 +138,7 @@ impl Registry {
         true
     }
 
-    /// Lifts a service's limits, because an operator has closed it.
+    /// Lifts a service's limits, and stops counting the calls that are overdue now.
     pub(super) fn write_off_backlogs(&mut self, context: &mut Context<'_>, slot: SlotId) {
         let service = self.services.at_mut(slot);
         if service.backlogs.limited_since().is_some() {

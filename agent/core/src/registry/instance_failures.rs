@@ -1,11 +1,12 @@
-//! Keeps the failures of a few instances from tripping their service.
+//! Keeps the failures and hangs of a few instances from tripping or limiting their service.
 //!
 //! A chosen call is guarded under its service's name, and its instance is reported just before its outcome. If callers
 //! have another instance to turn to, that outcome counts in the totals and views, and not towards a trip.
 
 use std::time::Duration;
 
-use super::Registry;
+use super::{Context, Registry};
+use crate::backlog::Growth;
 use crate::time::MonoTime;
 
 impl Registry {
@@ -14,6 +15,22 @@ impl Registry {
         let Some(slot) = self.services.find(service) else { return };
         let (expected, until) = &mut self.services.at_mut(slot).instance_failures;
         (*expected, *until) = (calls.saturating_add(if now < *until { *expected } else { 0 }), now + REPORTED_WITHIN);
+    }
+
+    /// Lets the overload control start early, because the calls of dead instances have moved to the others.
+    pub fn confirm_queue(&mut self, now: MonoTime, service: &str, growth: Growth) {
+        let Some(slot) = self.services.find(service) else { return };
+        self.services.at_mut(slot).backlogs.all_mut().for_each(|backlog| backlog.confirm_queue(now, growth));
+        self.schedule_review(slot, now);
+    }
+
+    /// Lifts the limit on overdue calls if most of them are among the `avoided` ones, because further calls go elsewhere.
+    pub fn excuse_overdue_calls(&mut self, context: &mut Context<'_>, service: &str, avoided: u64) {
+        let Some(slot) = self.services.find(service) else { return };
+        let backlogs = &self.services.at(slot).backlogs;
+        if backlogs.is_limited_by_agent() && (1..avoided * 2).contains(&backlogs.overdue()) {
+            self.write_off_backlogs(context, slot);
+        }
     }
 }
 

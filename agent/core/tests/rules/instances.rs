@@ -4,12 +4,17 @@ mod system;
 
 use std::time::Duration;
 
-use breaker_core::instances::{Counts, Evidence, InstanceEvidence, Observation, Siblings};
-use breaker_core::name::HostId;
+use breaker_core::backlog::Growth;
+use breaker_core::instances::{Counts, Evidence, InstanceEvidence, Instances, Observation, Siblings};
+use breaker_core::name::{HostId, ServiceName};
+use breaker_core::policy::Policy;
+use breaker_core::registry::Answer;
 use breaker_core::time::MonoTime;
 use system::Balancer::{Apart, Joined, Ordered, Random};
 use system::Fault::{Delayed, Errors, Hangs, Ignores, Slower};
 use system::System;
+
+use crate::support::{S, Stand, settings};
 
 const HALF_BUSY: System = System {
     hosts: 10,
@@ -125,27 +130,100 @@ fn failures_of_many_instances_are_confined_while_callers_avoid_them_and_have_ano
     assert!(!siblings.confine_failure(now, "0"));
 }
 
-#[test]
-fn a_queue_spreads_no_calls_to_a_frozen_instance_if_they_can_be_rejected() {
-    for (can_reject, hung, timed_out, is_spread) in
-        [(true, 5, 5, true), (true, 5, 0, false), (true, 20, 5, false), (false, 20, 0, true)]
-    {
-        let mut siblings = Siblings::new(MonoTime::START);
-        siblings.can_reject = can_reject;
-        for step in 0..100_u64 {
-            let now = MonoTime::from_millis(step * 100);
-            let took = Some(Duration::from_millis(50 + 30 * step.saturating_sub(60)));
-            siblings.offer(now, 2);
-            siblings.record(now, "healthy", Observation::Answered { took, was_overdue: false, is_ignored: false }, 1);
-            if step == 30 {
-                siblings.record(now, "frozen", Observation::Overdue, hung);
-            } else if step == 40 && timed_out > 0 {
-                siblings.record(now, "frozen", Observation::Failed { was_overdue: true }, timed_out);
-            }
-            siblings.review(now);
+/// One of two instances dies. Then the other's latency grows by so many milliseconds a second, for four seconds.
+fn dead_beside_growth(can_reject: bool, death: Observation, growth_ms: u64) -> (f64, Option<Growth>) {
+    let mut siblings = Siblings::new(MonoTime::START);
+    siblings.can_reject = can_reject;
+    for step in 0..=100_u64 {
+        let now = MonoTime::from_millis(step * 100);
+        let took = Some(Duration::from_millis(50 + growth_ms * step.saturating_sub(60) / 10));
+        siblings.offer(now, 2);
+        siblings.record(now, "healthy", Observation::Answered { took, was_overdue: false, is_ignored: false }, 1);
+        if step == 30 {
+            siblings.record(now, "dead", death, 5);
         }
-        assert_eq!(siblings.spread() > 0.5, is_spread, "{can_reject} {hung} {timed_out}");
+        siblings.review(now);
     }
+    (siblings.spread(), siblings.unrelieved_growth(MonoTime::from_millis(10_000)))
+}
+
+#[test]
+fn a_queue_spreads_calls_to_a_dead_instance_only_if_they_cannot_be_rejected() {
+    for death in [Observation::Overdue, Observation::Failed { was_overdue: false }] {
+        assert_eq!(dead_beside_growth(false, death, 300), (1.0, None));
+        assert_eq!(dead_beside_growth(true, death, 300), (0.0, Some(Growth::Steep)));
+        assert_eq!(dead_beside_growth(true, death, 50), (0.0, Some(Growth::Gradual)));
+        assert_eq!(dead_beside_growth(true, death, 0), (0.0, None));
+    }
+}
+
+#[test]
+fn a_balancer_can_reject_only_while_its_service_is_asked() {
+    let (mut stand, mut instances) = (Stand::with(Policy::default(), settings()), Instances::default());
+    instances.offer(stand.now, &ServiceName::parse(S).unwrap(), 3);
+    let mut can_reject = |stand: &Stand, seconds| {
+        instances.record_guard(stand.now + Duration::from_secs(seconds), S, stand.registry.services());
+        instances.of(S).unwrap().can_reject
+    };
+    assert!(!can_reject(&stand, 0));
+    assert!(matches!(stand.ask(S), Answer::Granted(_)));
+    assert!(can_reject(&stand, 1) && !can_reject(&stand, 60));
+}
+
+/// Two instances get ten calls a second each. For 6 s, `sick` reports every other call to one of them.
+fn beside_a_growing_queue(is_limited: bool, sick: impl Fn(&mut Siblings, MonoTime)) -> Siblings {
+    let answer =
+        |ms| Observation::Answered { took: Some(Duration::from_millis(ms)), was_overdue: false, is_ignored: false };
+    let mut siblings = Siblings::new(MonoTime::START);
+    siblings.can_reject = true;
+    for step in 0..120_u64 {
+        let now = MonoTime::from_millis(step * 100);
+        siblings.offer(now, 2);
+        match step {
+            30..90 if step % 2 == 0 => sick(&mut siblings, now),
+            ..90 => siblings.record(now, "sick", answer(50), 1),
+            _ => {}
+        }
+        siblings.record(now, "healthy", answer(50 + 30 * step.saturating_sub(60)), 1);
+        if is_limited && step == 80 {
+            siblings.record_limit();
+        }
+        siblings.review(now);
+    }
+    siblings
+}
+
+#[test]
+fn an_instance_that_hangs_some_calls_relieves_a_queue_until_they_cause_a_limit() {
+    let hang = |siblings: &mut Siblings, now| siblings.record(now, "sick", Observation::Overdue, 1);
+    let (free, limited) = (beside_a_growing_queue(false, hang), beside_a_growing_queue(true, hang));
+    assert_eq!((free.weights()["sick"].weight, free.avoided_calls()), (1.0, 0));
+    assert!(limited.weights()["sick"].weight < 0.01);
+    assert_eq!((limited.spread(), limited.avoided_calls()), (0.0, 30));
+}
+
+#[test]
+fn a_slow_instance_relieves_a_queue_despite_a_limit() {
+    let siblings = beside_a_growing_queue(true, |siblings, now| {
+        let took = Some(Duration::from_millis(1_500));
+        siblings.record(now, "sick", Observation::Overdue, 1);
+        siblings.record(now, "sick", Observation::Answered { took, was_overdue: true, is_ignored: false }, 1);
+    });
+    assert_eq!((siblings.weights()["sick"].weight, siblings.avoided_calls()), (1.0, 0));
+}
+
+#[test]
+fn hanging_instances_do_not_excuse_each_other_and_are_avoided_once_another_answers() {
+    let answer = Observation::Answered { took: None, was_overdue: false, is_ignored: false };
+    let mut siblings = Siblings::new(MonoTime::START);
+    siblings.offer(MonoTime::START, 12);
+    (9..12).for_each(|healthy| siblings.record(MonoTime::START, &healthy.to_string(), answer, 3));
+    (0..9).for_each(|frozen| siblings.record(MonoTime::START, &frozen.to_string(), Observation::Overdue, 2));
+    let now = MonoTime::from_millis(20_000);
+    siblings.review(now);
+    assert_eq!((siblings.weights().len(), siblings.avoided_calls()), (9, 0));
+    siblings.record(now, "9", answer, 1);
+    assert_eq!(siblings.avoided_calls(), 18);
 }
 
 #[test]
