@@ -1,5 +1,6 @@
 // A wrapper for fetch.
 
+import { BalancingAdapter } from "./balance/adapter";
 import type { Client } from "./client";
 import { globalFetchFor, guessMistake } from "./deprecated";
 import { observeDownload } from "./download";
@@ -43,6 +44,8 @@ export interface FetchOptions extends WaitOptions {
    * By default the `RejectedError` itself is thrown. The OpenAI SDK takes it for a timeout if its reason mentions one.
    */
   readonly rejectAsNetworkError?: boolean;
+  /** Retires a connection after a 5xx, and after about a minute. */
+  readonly balance?: boolean;
 }
 
 /**
@@ -69,6 +72,7 @@ export function guardFetch(client: Client, options: FetchOptions = {}): typeof f
   if (!hasMethod(client, "service")) throw new TypeError("guardFetch needs a Client as its first argument");
   if (typeof (options.fetch ?? fetch) !== "function") throw new TypeError("the option `fetch` must be a function");
   const waitMs = checkedWait(options.waitMs);
+  const balancing = options.balance ? new BalancingAdapter(client.agent) : undefined;
   const nameOf = (url: URL): string => {
     const host = url.host || "localhost";
     const isName = (value: unknown): value is string => typeof value === "string";
@@ -99,7 +103,10 @@ export function guardFetch(client: Client, options: FetchOptions = {}): typeof f
     // A signal of another implementation cannot be combined with the policy's.
     if (signal && !caller) permit.timeoutMs = 0;
     const hops = new Hops(permit, url, (target) => nameOf(target) === name);
-    const response = exchange(send, input, init, permit, new Limit(permit, caller), hops);
+    const limit = new Limit(permit, caller);
+    const balanced = balancing?.begin(permit, url);
+    if (balanced) limit.onEnd = balanced.end.bind(balanced);
+    const response = exchange(send, input, init, permit, limit, hops);
     if (isJob(permit.waitMs)) response.then(rememberJob, rememberJob);
     return response;
   };

@@ -29,6 +29,7 @@ export class Limit {
   readonly signal: AbortSignal;
   /** Corrects the outcome of an abort by the state of a transfer. */
   interrupted: ((outcome: Outcome) => Outcome) | undefined;
+  onEnd: ((outcome: Outcome) => void) | undefined;
   private readonly own = new AbortController();
   private timer: NodeJS.Timeout | undefined;
 
@@ -63,6 +64,7 @@ export class Limit {
 
   end(outcome: Outcome): void {
     this.release();
+    this.onEnd?.(outcome);
     this.permit.report(outcome);
   }
 

@@ -1,0 +1,66 @@
+// Follows requests to their connections through undici's diagnostics channels, which work with every dispatcher.
+
+import { subscribe } from "node:diagnostics_channel";
+import type { Socket } from "node:net";
+
+import { text } from "../shape";
+import { BalancedCall } from "./call";
+import { HttpConnection } from "./connection";
+
+interface Message {
+  readonly request: { readonly origin: unknown; readonly method: string; readonly path: string };
+  readonly socket: Socket;
+  readonly response: { readonly statusCode: number };
+}
+
+const calls = new WeakMap<object, BalancedCall>();
+const connections = new WeakMap<object, HttpConnection>();
+/** The ends of the open tunnels through proxies. A TLS socket inside one is another object with the same ends. */
+const tunnels = new Set<string>();
+let isSubscribed = false;
+
+export function followRequests(): void {
+  if (isSubscribed) return;
+  isSubscribed = true;
+  subscribe("undici:request:create", onCreate);
+  subscribe("undici:client:sendHeaders", onSend);
+  subscribe("undici:request:headers", onResponse);
+  subscribe("undici:request:trailers", onEnd);
+}
+
+function onCreate(message: unknown): void {
+  const { request } = message as Message;
+  const call = BalancedCall.here();
+  if (call?.claim(text(request.origin, "origin") || text(request, "origin"))) calls.set(request, call);
+}
+
+function onSend(message: unknown): void {
+  const { request, socket } = message as Message;
+  if (request.method === "CONNECT") {
+    const ends = endsOf(socket);
+    if (!tunnels.has(ends)) socket.once("close", () => tunnels.delete(ends));
+    tunnels.add(ends);
+  }
+  const isProxied = !request.path.startsWith("/") || (tunnels.size > 0 && tunnels.has(endsOf(socket)));
+  if (isProxied) return;
+  const connection = HttpConnection.of(socket);
+  connection.inFlight++;
+  connections.set(request, connection);
+  calls.get(request)?.sent(connection);
+}
+
+function onResponse(message: unknown): void {
+  const { request, response } = message as Message;
+  if (response.statusCode >= 200) calls.get(request)?.responded(response.statusCode);
+  if (response.statusCode >= 500) connections.get(request)?.retireWithinBudget();
+}
+
+function onEnd(message: unknown): void {
+  const { request } = message as Message;
+  // An upgraded connection belongs to the application.
+  if (!text(request, "upgrade")) connections.get(request)?.endRequest();
+}
+
+function endsOf({ localPort, remoteAddress, remotePort }: Socket): string {
+  return [localPort, remoteAddress, remotePort].join();
+}

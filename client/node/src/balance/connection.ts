@@ -1,0 +1,50 @@
+// Decides when an HTTP connection is retired.
+
+import type { Socket } from "node:net";
+import { performance } from "node:perf_hooks";
+
+import type { Agent } from "../permit";
+import { property } from "../shape";
+import { takeToken } from "./budget";
+
+/** New instances get calls within about a minute. The jitter keeps a pool from reconnecting all at once. */
+const AGE_MIN_MS = 50_000;
+const AGE_JITTER_MS = 20_000;
+
+const bySocket = new WeakMap<Socket, HttpConnection>();
+
+export class HttpConnection {
+  readonly isMultiplexed: boolean;
+  inFlight = 0;
+  /** Set once a call with the option `balance` has used it. Other connections are never retired. */
+  user: { readonly agent: Agent; readonly origin: string } | undefined;
+  private retiresAt = performance.now() + AGE_MIN_MS + Math.random() * AGE_JITTER_MS;
+
+  private constructor(readonly socket: Socket) {
+    this.isMultiplexed = property(socket, "alpnProtocol") === "h2";
+    bySocket.set(socket, this);
+  }
+
+  static of(socket: Socket): HttpConnection {
+    return bySocket.get(socket) ?? new HttpConnection(socket);
+  }
+
+  isRetired(now: number): boolean {
+    return now >= this.retiresAt;
+  }
+
+  retire(): void {
+    this.retiresAt = 0;
+  }
+
+  retireWithinBudget(): void {
+    const now = performance.now();
+    if (this.user && !this.isRetired(now) && takeToken(this.user.agent, this.user.origin, now)) this.retire();
+  }
+
+  /** undici has not written the next request yet. It sends that on a new connection if it finds this one closed. */
+  endRequest(): void {
+    if (--this.inFlight > 0 || !this.user || this.isMultiplexed) return;
+    if (this.isRetired(performance.now())) this.socket.destroy();
+  }
+}
