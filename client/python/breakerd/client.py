@@ -43,6 +43,7 @@ from .session import DEADLINE_MAX, GRACE, PATIENCE, TROUBLE, Session
 from .slots import Ticket
 from .states import States
 from .strikes import Strikes
+from .upstreams import Upstreams
 from .waiting import WaitingService, checked_wait
 from .weights import BALANCED_MAX, Subscription, Weights
 from .wire import (
@@ -199,6 +200,7 @@ class Client:
         self._budgets = Budgets()
         self._earnings = Earnings()
         self._instances: dict[str, Instances] = {}
+        self._upstreams = Upstreams()
         self._strikes = Strikes()
         self._queues = Queues()
         self._accounts.reset()

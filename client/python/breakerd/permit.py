@@ -103,7 +103,7 @@ class Permit:
     )
     _classifier: Classifier  # Set only for a guard with `classify`.
     _is_honoured: bool  # Set only if the call is allowed for the sake of an outer guard.
-    _observer: Observer  # Set only for a call to a chosen instance.
+    _observer: Observer  # Set only for a call to a chosen instance, or on a balanced connection.
     _unless_success: Callable[[int, str | None], None]  # Set only inside a call with a fallback.
 
     def __init__(

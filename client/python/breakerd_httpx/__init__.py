@@ -30,11 +30,14 @@ from contextlib import suppress
 from typing import Any, TypeVar, cast
 
 import breakerd
+from breakerd.balancing import Route
 from breakerd.exchange import Exchange, Gate, Source
 from breakerd.hosts import host_name
 from breakerd.reading import Reading
 from breakerd.redirects import Redirect, leading_to
 from breakerd.waiting import checked_wait
+
+from .pools import balance_transport
 
 __all__ = ["AsyncBreakerTransport", "BreakerTransport", "RejectedConnectError", "guard", "host_of"]
 
@@ -67,7 +70,14 @@ _gate = Gate(host_of, RejectedConnectError)
 _BYTE_STREAMS = _classes("ByteStream")
 
 
-def guard(http: Http, client: breakerd.Client, key: Callable[[Any], str] = host_of, *, wait: float | None = None) -> Http:
+def guard(
+    http: Http,
+    client: breakerd.Client,
+    key: Callable[[Any], str] = host_of,
+    *,
+    wait: float | None = None,
+    balance: bool = False,
+) -> Http:
     """Guards all future requests of `http`, and returns it."""
     is_sync, owner = isinstance(http, _classes("Client")), cast("Any", http)
     if not is_sync and not isinstance(http, _classes("AsyncClient")):
@@ -76,11 +86,12 @@ def guard(http: Http, client: breakerd.Client, key: Callable[[Any], str] = host_
 
     def wrap(transport: Any) -> Any:
         is_guarded = isinstance(transport, guarded) and (transport._client, transport._key) == (client, key)
-        if is_guarded and wait is not None:
+        if is_guarded and (wait is not None or balance):
             # Other clients may share it.
             transport = copy.copy(transport)
-            transport._wait = checked_wait(wait)
-        return transport if is_guarded else guarded(client, transport, key, wait=wait)
+            transport._wait = transport._wait if wait is None else checked_wait(wait)
+            transport._balance = transport._balance or balance
+        return transport if is_guarded else guarded(client, transport, key, wait=wait, balance=balance)
 
     # httpx has no public access to the transports it builds from its arguments and the environment.
     owner._transport = wrap(owner._transport)
@@ -92,13 +103,21 @@ class _Transport:
     """Wraps a transport, or else those of a default client of each library, with the proxies from the environment."""
 
     _default_client: str
+    _balance = False  # An older pickle has none.
 
     def __init__(
-        self, client: breakerd.Client, transport: Any = None, key: Callable[[Any], str] = host_of, *, wait: float | None = None
+        self,
+        client: breakerd.Client,
+        transport: Any = None,
+        key: Callable[[Any], str] = host_of,
+        *,
+        wait: float | None = None,
+        balance: bool = False,
     ) -> None:
         self._client = client
         self._key = key
         self._wait = None if wait is None else checked_wait(wait)
+        self._balance = balance
         self._transport = transport
         libraries = _libraries if transport is None else ()
         self._defaults = {library.Request: getattr(library, self._default_client)() for library in libraries}
@@ -123,7 +142,13 @@ class BreakerTransport(_Transport, *_classes("BaseTransport")):  # type: ignore[
         """Sends the request, if it is allowed."""
         permit = _gate.acquire(self._client, self._key, request, leading_to(_chain(request)), self._wait)
         with _Exchange(permit, request) as exchange:
-            response = self._chosen(request).handle_request(request)
+            transport = self._chosen(request)
+            if self._balance:
+                with Route(self._client, exchange) as route:
+                    balance_transport(transport, route)
+                    response = transport.handle_request(request)
+            else:
+                response = transport.handle_request(request)
         return exchange.follow(response, _Body)
 
     def __enter__(self) -> BreakerTransport:
@@ -150,7 +175,13 @@ class AsyncBreakerTransport(_Transport, *_classes("AsyncBaseTransport")):  # typ
         """Sends the request, if it is allowed."""
         permit = await _gate.acquire_async(self._client, self._key, request, leading_to(_chain(request)), self._wait)
         with _Exchange(permit, request) as exchange:
-            response = await self._chosen(request).handle_async_request(request)
+            transport = self._chosen(request)
+            if self._balance:
+                with Route(self._client, exchange) as route:
+                    balance_transport(transport, route)
+                    response = await transport.handle_async_request(request)
+            else:
+                response = await transport.handle_async_request(request)
         return exchange.follow(response, _AsyncBody)
 
     async def __aenter__(self) -> AsyncBreakerTransport:

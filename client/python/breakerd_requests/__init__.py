@@ -39,6 +39,7 @@ from requests.adapters import HTTPAdapter
 from urllib3 import HTTPResponse, Retry, Timeout
 
 import breakerd
+from breakerd.balancing import Route, routing
 from breakerd.exchange import Exchange, Gate
 from breakerd.hosts import host_name
 from breakerd.reading import Reading
@@ -46,6 +47,7 @@ from breakerd.redirects import Redirect, leading_to
 from breakerd.waiting import checked_wait
 
 from .attempts import Attempts, MaxRetries, own_retries
+from .pools import balance_pool
 
 __all__ = ["BreakerAdapter", "RejectedConnectionError", "host_of"]
 
@@ -66,8 +68,9 @@ _gate = Gate(host_of, RejectedConnectionError)
 class BreakerAdapter(HTTPAdapter):
     """An adapter that acquires a permit for each request. Other options are passed to `HTTPAdapter`."""
 
-    __attrs__ = [*HTTPAdapter.__attrs__, "_client", "_key", "_wait"]  # noqa: RUF012 - the attributes that are pickled
+    __attrs__ = [*HTTPAdapter.__attrs__, "_client", "_key", "_wait", "_balance"]  # noqa: RUF012 - the attributes that are pickled
     _wait: float | None = None  # An older pickle has none.
+    _balance = False
     max_retries: Any = MaxRetries()
 
     def __init__(
@@ -76,12 +79,14 @@ class BreakerAdapter(HTTPAdapter):
         key: Callable[[PreparedRequest], str] = host_of,
         *,
         wait: float | None = None,
+        balance: bool = False,
         **options: Any,
     ) -> None:
         super().__init__(**options)
         self._client = client
         self._key = key
         self._wait = None if wait is None else checked_wait(wait)
+        self._balance = balance
 
     def send(self, request: PreparedRequest, stream: bool = False, timeout: Any = None, *rest: Any, **options: Any) -> Response:
         """Sends the request, if it is allowed."""
@@ -95,6 +100,8 @@ class BreakerAdapter(HTTPAdapter):
         try:
             request.body = _watched(body, exchange)
             send = functools.partial(super().send, request, stream, _limited(timeout, exchange), *rest, **options)
+            if self._balance:
+                send = functools.partial(_balanced, Route(self._client, exchange), send)
             response = attempts.run(self, send) if attempts else send()
         except BaseException as error:
             exchange.fail(error)
@@ -109,6 +116,20 @@ class BreakerAdapter(HTTPAdapter):
             reading.wait(response, request.hooks, "_next" if redirect is None else None)
         _follow(response.raw, reading)
         return response
+
+    def cert_verify(self, conn: Any, url: Any, verify: Any, cert: Any) -> None:
+        """Also prepares the pool for `balance`. requests passes it here, wherever a subclass has got it."""
+        super().cert_verify(conn, url, verify, cert)  # type: ignore[no-untyped-call]
+        if self._balance and (route := routing.get()):
+            balance_pool(conn, route)
+
+
+def _balanced(route: Route, send: Callable[[], Response]) -> Response:
+    with route:
+        response = send()
+    if not route.has_pool:
+        route.warn_only_guarded("the program has replaced the adapter's send or cert_verify")
+    return response
 
 
 def _limited(timeout: Any, exchange: Exchange) -> Any:

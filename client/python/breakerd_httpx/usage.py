@@ -1,0 +1,100 @@
+"""Counts the calls of a connection, so that retiring fails none of them.
+
+httpcore's own state is not enough: an HTTP/2 connection reads idle while a call waits for a free stream, and afterwards.
+The count changes only under the pool's lock, or the pool could close a connection that another thread has begun to use.
+"""
+
+from __future__ import annotations
+
+import weakref
+from typing import Any
+
+from breakerd.balancing import Link, Route, routing
+
+
+class Usage:
+    """The calls of one connection. Those of a client without `balance`, which may share the transport, have no route."""
+
+    def __init__(self, core: Any, pool: Any, origin: Any) -> None:
+        self.core, self.pool = core, weakref.proxy(pool)
+        self.host: str = origin.host.decode("ascii")
+        self.port: int = origin.port
+        self.calls: dict[object, Route | None] = {}
+        self._link: Link | None = None
+        self._lock = pool._optional_thread_lock
+
+    def begin(self, connection: Any) -> object:
+        """Returns the key of a new call, or raises the error at which the pool takes another connection."""
+        is_open = connection._connection is not None
+        route, call = routing.get(), object()
+        if route and self._link:
+            route.review(self._link)
+        with self._lock:
+            if not self.takes_calls() or (is_open and connection not in self.pool.connections):
+                raise self.core.ConnectionNotAvailable
+            self.calls[call] = route
+        if route and self._link:
+            route.use(self._link)
+        elif is_open:
+            self.opened()
+        return call
+
+    def opened(self) -> None:
+        """Attributes the calls that have waited for the connection."""
+        if opener := routing.get():
+            self._link = link = Link(opener.upstream(self.host, self.port))
+            for route in filter(None, self.calls.copy().values()):
+                route.use(link)
+
+    def end(self, call: object) -> Route | None:
+        """Ends a call, and returns its route."""
+        with self._lock:
+            return self.calls.pop(call, None)
+
+    def fail(self, call: object, error: BaseException) -> None:
+        """Ends a call without a response."""
+        if (route := self.end(call)) and isinstance(error, self.core.ConnectionNotAvailable):
+            route.leave()
+
+    def takes_calls(self) -> bool:
+        """A retired connection does while it is busy and cannot be replaced. Calls would time out behind a long stream."""
+        if self._link is None or not self._link.is_retired:
+            return True
+        connections = self.pool.connections
+        is_full = len(connections) >= self.pool._max_connections and not any(each.is_idle() for each in connections)
+        return is_full and bool(self.calls)
+
+    def is_drained(self) -> bool:
+        """Returns whether the connection is retired and has no calls. It then never gets another."""
+        return self._link is not None and self._link.is_retired and not self.calls
+
+
+class _Body:
+    def __init__(self, stream: Any, usage: Usage, call: object) -> None:
+        self._stream, self._usage, self._call = stream, usage, call
+
+
+class Body(_Body):
+    """Ends its call when the pool closes it."""
+
+    def __iter__(self) -> Any:
+        return iter(self._stream)
+
+    def close(self) -> None:
+        try:
+            self._stream.close()
+        finally:
+            self._usage.end(self._call)
+
+
+class AsyncBody(_Body):
+    """Ends its call when the pool closes it."""
+
+    def __aiter__(self) -> Any:
+        return aiter(self._stream)
+
+    async def aclose(self) -> None:
+        try:
+            await self._stream.aclose()
+        finally:
+            self._usage.end(self._call)

@@ -1,0 +1,54 @@
+"""Retires the connections of urllib3's pools. A connection is closed only by the thread that has taken it from its pool."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import urllib3
+
+from breakerd.balancing import Link, Route, extend, routing
+
+
+def balance_pool(pool: object, route: Route) -> None:
+    """Prepares the pool of a request, or logs why that is impossible."""
+    route.has_pool = True
+    if isinstance(pool, _Pool):
+        return
+    if urllib3.__version__.startswith("1."):  # type: ignore[attr-defined]
+        route.warn_only_guarded("it needs urllib3 2 or later")
+    elif not isinstance(pool, urllib3.HTTPConnectionPool):
+        route.warn_only_guarded("the pool is not one of urllib3")
+    elif pool.proxy is not None or "_socks_options" in pool.conn_kw:
+        route.warn_only_guarded("the request goes through a proxy")
+    else:
+        extend(pool, _Pool)
+
+
+class _Pool(urllib3.HTTPConnectionPool):
+    """urllib3 has no public hook between taking a connection and using it. It reopens a closed one by itself."""
+
+    port: int
+
+    def _make_request(self, conn: Any, *args: Any, **options: Any) -> Any:
+        if route := routing.get():
+            self._assign_call(conn, route)
+        return super()._make_request(conn, *args, **options)
+
+    def _put_conn(self, conn: Any) -> None:
+        if (link := _link_of(conn)) and link.is_retired:
+            conn.close()
+        super()._put_conn(conn)
+
+    def _assign_call(self, connection: Any, route: Route) -> None:
+        if link := _link_of(connection):
+            route.review(link)
+            if not link.is_retired:
+                route.use(link)
+                return
+            connection.close()
+        connection._breakerd_link = link = Link(route.upstream(self.host, self.port))
+        route.use(link)
+
+
+def _link_of(connection: object) -> Link | None:
+    return None if getattr(connection, "sock", None) is None else getattr(connection, "_breakerd_link", None)
