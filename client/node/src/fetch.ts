@@ -1,5 +1,7 @@
 // A wrapper for fetch.
 
+import type { SecureContextOptions } from "node:tls";
+
 import { BalancingAdapter } from "./balance/adapter";
 import type { Client } from "./client";
 import { globalFetchFor, guessMistake } from "./deprecated";
@@ -44,8 +46,19 @@ export interface FetchOptions extends WaitOptions {
    * By default the `RejectedError` itself is thrown. The OpenAI SDK takes it for a timeout if its reason mentions one.
    */
   readonly rejectAsNetworkError?: boolean;
-  /** Retires a connection after a 5xx, and after about a minute. */
-  readonly balance?: boolean;
+  /**
+   * Avoids the sick instances behind a name. A connection is retired after a 5xx or a timeout, within a budget of ten
+   * and three more a second for each origin, and after about a minute. If the name has several addresses, new
+   * connections follow their weights and skip those that do not connect, and connections to a clear outlier are retired.
+   *
+   * To do so, it wraps the method `dispatch` of the global dispatcher, if that is an `Agent` without options. Only the
+   * requests of this function are affected. Any other dispatcher keeps its requests, and has its HTTP/1.1 connections
+   * retired. A request through an HTTP proxy is only guarded. The first such case is logged.
+   *
+   * For a private CA or a client certificate, pass `{ tls: { ca, cert, key } }` instead of a dispatcher. These options
+   * also apply after a redirect, but not to a request that has another dispatcher.
+   */
+  readonly balance?: boolean | { readonly tls: SecureContextOptions };
 }
 
 /**
@@ -72,7 +85,7 @@ export function guardFetch(client: Client, options: FetchOptions = {}): typeof f
   if (!hasMethod(client, "service")) throw new TypeError("guardFetch needs a Client as its first argument");
   if (typeof (options.fetch ?? fetch) !== "function") throw new TypeError("the option `fetch` must be a function");
   const waitMs = checkedWait(options.waitMs);
-  const balancing = options.balance ? new BalancingAdapter(client.agent) : undefined;
+  const balancing = options.balance ? new BalancingAdapter(client.agent, options.balance) : undefined;
   const nameOf = (url: URL): string => {
     const host = url.host || "localhost";
     const isName = (value: unknown): value is string => typeof value === "string";
@@ -85,7 +98,8 @@ export function guardFetch(client: Client, options: FetchOptions = {}): typeof f
     const caller = signal instanceof AbortSignal ? signal : undefined;
     caller?.throwIfAborted();
     const name = nameOf(url);
-    const permit = client.service(name).permit(waitMs);
+    const service = client.service(name);
+    const permit = service.permit(waitMs);
     try {
       const acquiring = permit.acquire(caller);
       if (acquiring) {
@@ -104,7 +118,7 @@ export function guardFetch(client: Client, options: FetchOptions = {}): typeof f
     if (signal && !caller) permit.timeoutMs = 0;
     const hops = new Hops(permit, url, (target) => nameOf(target) === name);
     const limit = new Limit(permit, caller);
-    const balanced = balancing?.begin(permit, url);
+    const balanced = balancing?.begin(permit, service.name, url);
     if (balanced) limit.onEnd = balanced.end.bind(balanced);
     const response = exchange(send, input, init, permit, limit, hops);
     if (isJob(permit.waitMs)) response.then(rememberJob, rememberJob);

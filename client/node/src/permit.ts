@@ -249,6 +249,11 @@ export class Permit implements Caller {
     return this.honour?.isSpent === false && !(this.lender?.isScarce && this.lender.isLent);
   }
 
+  /** Whether a related call around this one has chosen its instance. */
+  get isInsideChoice(): boolean {
+    return this.outer !== undefined && (this.outer.choice !== undefined || this.outer.isInsideChoice);
+  }
+
   get lender(): Slot | undefined {
     return this.lenders.find(({ hasEnded }) => !hasEnded);
   }

@@ -1,27 +1,39 @@
 // One fetch with the option `balance`, from its first request to its outcome.
 
-import type { Outcome } from "../outcome";
+import type { SecureContextOptions } from "node:tls";
+
+import { Balancer } from "../choose/balancer";
+import { CANCELLED, type Outcome, outcomeOfStatus } from "../outcome";
 import { type Agent, enclosingPermit, type Permit } from "../permit";
+import { beginAt } from "./addresses";
 import type { HttpConnection } from "./connection";
 
 /** What the calls of one guarded fetch share. */
 export interface Adapter {
   readonly agent: Agent;
+  readonly tls: SecureContextOptions;
   warnOnce(problem: string): void;
 }
+
+const ONLY_RETIRES = "only retires connections: fetch has another dispatcher than the default";
+const CANNOT_RETIRE = "only guards requests: fetch uses HTTP/2 with another dispatcher than the default";
+const UNSEEN = "only guards requests whose connection it cannot see, as with a proxy, a mock or another fetch";
 
 const byPermit = new WeakMap<Permit, BalancedCall>();
 
 export class BalancedCall {
+  private origin: string;
   private connection: HttpConnection | undefined;
   /** That of the current request, or zero. */
   private status = 0;
 
   constructor(
     readonly adapter: Adapter,
-    permit: Permit,
-    private origin: string,
+    private readonly permit: Permit,
+    private readonly service: string,
+    private readonly firstOrigin: string,
   ) {
+    this.origin = firstOrigin;
     byPermit.set(permit, this);
   }
 
@@ -30,10 +42,26 @@ export class BalancedCall {
     return permit ? byPermit.get(permit) : undefined;
   }
 
+  get user(): HttpConnection["user"] {
+    return { agent: this.adapter.agent, origin: this.origin };
+  }
+
+  /** The addresses of another origin, and those inside the application's own choice, are not the service's instances. */
+  private get hasInstances(): boolean {
+    return this.origin === this.firstOrigin && !this.permit.isInsideChoice;
+  }
+
+  balancer(): Balancer {
+    const shared = this.adapter.agent.balancer(this.service);
+    return this.hasInstances ? shared : new Balancer(this.service, shared.endpoints);
+  }
+
   /** Returns whether a new request is this call's. The application's `fetch` may make others, as for a token. */
   claim(origin: string): boolean {
     const isRedirected = this.status >= 300 && this.status < 400;
     if (origin !== this.origin && !isRedirected) return false;
+    const isAnswered = this.status > 0 && !(isRedirected && origin === this.origin);
+    this.endChoice(isAnswered ? outcomeOfStatus(this.status) : CANCELLED);
     this.origin = origin;
     this.status = 0;
     this.connection = undefined;
@@ -42,17 +70,36 @@ export class BalancedCall {
 
   sent(connection: HttpConnection): void {
     this.connection = connection;
-    connection.user ??= { agent: this.adapter.agent, origin: this.origin };
+    connection.user ??= this.user;
+    const { adapter, permit } = this;
+    const { pooled } = connection;
+    if (!pooled) {
+      adapter.warnOnce(connection.isMultiplexed ? CANNOT_RETIRE : ONLY_RETIRES);
+    } else if (pooled.dialer.offered.length > 1 && this.hasInstances && !permit.hasEnded) {
+      // undici sends a request again if the server has refused its stream.
+      this.endChoice(CANCELLED);
+      permit.choice = beginAt(this.balancer(), pooled.dialer.offered, pooled.address);
+      if (permit.isQuiet) permit.choice.rest("untimed");
+    }
   }
 
   responded(status: number): void {
     this.status = status;
+    // The time of the body also depends on its reader.
+    this.permit.choice?.rest("timed");
   }
 
   end({ result }: Outcome): void {
-    if (result === "success" && !this.connection)
-      this.adapter.warnOnce(
-        "only guards requests whose connection it cannot see, as with a proxy, a mock or another implementation of fetch",
-      );
+    if (result === "success" && !this.connection) this.adapter.warnOnce(UNSEEN);
+    // With HTTP/1.1, undici closes the connection of an aborted request.
+    if (result === "timeout" && this.connection?.isMultiplexed && this.connection.pooled)
+      this.connection.retireWithinBudget();
+  }
+
+  /** Ends a request that another one follows. The permit reports the last. */
+  private endChoice(outcome: Outcome): void {
+    this.permit.choice?.record(outcome);
+    this.permit.choice?.end();
+    this.permit.choice = undefined;
   }
 }

@@ -10,11 +10,15 @@ import { HttpConnection } from "./connection";
 interface Message {
   readonly request: { readonly origin: unknown; readonly method: string; readonly path: string };
   readonly socket: Socket;
+  readonly connector: object;
   readonly response: { readonly statusCode: number };
 }
 
 const calls = new WeakMap<object, BalancedCall>();
 const connections = new WeakMap<object, HttpConnection>();
+/** A request that has waited in a pool's queue has lost its context. The pool is known by its connector. */
+const connectors = new WeakMap<Socket, object>();
+const users = new WeakMap<object, HttpConnection["user"]>();
 /** The ends of the open tunnels through proxies. A TLS socket inside one is another object with the same ends. */
 const tunnels = new Set<string>();
 let isSubscribed = false;
@@ -23,6 +27,7 @@ export function followRequests(): void {
   if (isSubscribed) return;
   isSubscribed = true;
   subscribe("undici:request:create", onCreate);
+  subscribe("undici:client:connected", onConnect);
   subscribe("undici:client:sendHeaders", onSend);
   subscribe("undici:request:headers", onResponse);
   subscribe("undici:request:trailers", onEnd);
@@ -31,7 +36,12 @@ export function followRequests(): void {
 function onCreate(message: unknown): void {
   const { request } = message as Message;
   const call = BalancedCall.here();
-  if (call?.claim(text(request.origin, "origin") || text(request, "origin"))) calls.set(request, call);
+  if (call?.claim(originOf(request))) calls.set(request, call);
+}
+
+function onConnect(message: unknown): void {
+  const { socket, connector } = message as Message;
+  connectors.set(socket, connector);
 }
 
 function onSend(message: unknown): void {
@@ -47,6 +57,10 @@ function onSend(message: unknown): void {
   connection.inFlight++;
   connections.set(request, connection);
   calls.get(request)?.sent(connection);
+  const connector = connectors.get(socket);
+  if (!connector || connection.pooled) return;
+  if (connection.user) users.set(connector, connection.user);
+  else if (users.get(connector)?.origin === originOf(request)) connection.user = users.get(connector);
 }
 
 function onResponse(message: unknown): void {
@@ -59,6 +73,10 @@ function onEnd(message: unknown): void {
   const { request } = message as Message;
   // An upgraded connection belongs to the application.
   if (!text(request, "upgrade")) connections.get(request)?.endRequest();
+}
+
+function originOf(request: Message["request"]): string {
+  return text(request.origin, "origin") || text(request, "origin");
 }
 
 function endsOf({ localPort, remoteAddress, remotePort }: Socket): string {

@@ -6,18 +6,28 @@ import { performance } from "node:perf_hooks";
 import type { Agent } from "../permit";
 import { property } from "../shape";
 import { takeToken } from "./budget";
+import type { Dialer } from "./dialer";
 
 /** New instances get calls within about a minute. The jitter keeps a pool from reconnecting all at once. */
 const AGE_MIN_MS = 50_000;
 const AGE_JITTER_MS = 20_000;
+
+interface Pooled {
+  readonly address: string;
+  readonly dialer: Dialer;
+  /** Closes the connection once its requests have ended. */
+  close(): void;
+}
 
 const bySocket = new WeakMap<Socket, HttpConnection>();
 
 export class HttpConnection {
   readonly isMultiplexed: boolean;
   inFlight = 0;
-  /** Set once a call with the option `balance` has used it. Other connections are never retired. */
+  /** Set once a call with the option `balance` has used its pool. Other connections are never retired. */
   user: { readonly agent: Agent; readonly origin: string } | undefined;
+  /** Undefined if the application's own dispatcher has opened it. */
+  pooled: Pooled | undefined;
   private retiresAt = performance.now() + AGE_MIN_MS + Math.random() * AGE_JITTER_MS;
 
   private constructor(readonly socket: Socket) {
@@ -35,6 +45,7 @@ export class HttpConnection {
 
   retire(): void {
     this.retiresAt = 0;
+    this.pooled?.close();
   }
 
   retireWithinBudget(): void {
@@ -44,7 +55,7 @@ export class HttpConnection {
 
   /** undici has not written the next request yet. It sends that on a new connection if it finds this one closed. */
   endRequest(): void {
-    if (--this.inFlight > 0 || !this.user || this.isMultiplexed) return;
+    if (--this.inFlight > 0 || !this.user || this.pooled || this.isMultiplexed) return;
     if (this.isRetired(performance.now())) this.socket.destroy();
   }
 }

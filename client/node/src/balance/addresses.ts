@@ -1,0 +1,40 @@
+// Presents the addresses of a name to the choosing code, as instances.
+
+import { performance } from "node:perf_hooks";
+
+import type { Balancer } from "../choose/balancer";
+import { Choice } from "../choose/choice";
+import { type CallersFailures, LastFailure } from "../choose/last-failure";
+import { Offer } from "../choose/offer";
+
+/** An address with less than this share of the best weight is a clear outlier. One bad call too many is not enough. */
+const OUTLIER_SHARE = 0.25;
+/** A connection serves many callers, so it follows the failures of none. */
+const NO_CALLER: CallersFailures = { failed: undefined, next: new LastFailure(0) };
+
+/** Returns any address if all are forced open. */
+export function pickAddress(balancer: Balancer, offered: readonly string[]): string {
+  return new Choice(balancer, offered, false, NO_CALLER).entry;
+}
+
+/** Starts a call at an address, which may have left the name's answer. */
+export function beginAt(balancer: Balancer, offered: readonly string[], address: string): Choice {
+  const choice = new Choice(balancer, offered.includes(address) ? offered : [...offered, address], false, NO_CALLER);
+  void choice.awaitWeights();
+  choice.beginAttempt(address);
+  return choice;
+}
+
+export function standingOf(
+  balancer: Balancer,
+  offered: readonly string[],
+  address: string,
+): "usable" | "outlier" | "excluded" {
+  const now = performance.now();
+  const { value } = new Offer(balancer, [address], now).weight(0);
+  if (value >= OUTLIER_SHARE) return "usable";
+  const offer = new Offer(balancer, offered, now);
+  if (!offered.some((_, index) => value < OUTLIER_SHARE * offer.weight(index).value)) return "usable";
+  if (value === 0) return "excluded";
+  return balancer.feed?.weights?.spread ? "usable" : "outlier";
+}

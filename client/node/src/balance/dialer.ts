@@ -1,0 +1,95 @@
+// Resolves one origin's name for each new connection, and chooses among its addresses.
+
+import dns from "node:dns";
+import { isIP } from "node:net";
+import { performance } from "node:perf_hooks";
+
+import type { Balancer } from "../choose/balancer";
+import type { Instance } from "../choose/instances";
+import { beginAt, pickAddress } from "./addresses";
+import { type Connected, Race } from "./race";
+import type { Connector, Target } from "./undici";
+
+/** The addresses of a name, by their instance names. */
+type Answer = ReadonlyMap<string, dns.LookupAddress>;
+
+export class Dialer {
+  /** The addresses of the latest answer that have the family in use. */
+  offered: readonly string[] = [];
+  private family: number | undefined;
+
+  constructor(private readonly connector: Connector) {}
+
+  /** `balancer` is called only if there is a choice. */
+  async dial(target: Target, balancer: () => Balancer): Promise<Connected> {
+    const answer = await resolve(target);
+    const [preferred, others] = this.split(answer);
+    const choices = Math.max(preferred.length, others.length);
+    if (choices > 1) await balancer().feed?.request(choices);
+    const busy: Instance[] = [];
+    const race = new Race(this.order(preferred, others, balancer), (address, callback) => {
+      if (choices > 1) busy.push(occupy(balancer(), address));
+      return this.connector({ ...target, hostname: answer.get(address)?.address ?? target.hostname }, callback);
+    });
+    let winner: Connected | undefined;
+    try {
+      return (winner = await race.run());
+    } finally {
+      for (const instance of busy) instance.inFlight--;
+      this.family = winner && answer.get(winner.address)?.family;
+      this.offered = winner && others.includes(winner.address) ? others : preferred;
+      if (this.offered.length > 1) this.reportFailures(race, balancer());
+    }
+  }
+
+  private split(answer: Answer): [preferred: string[], others: string[]] {
+    const families = [...answer.values()].map(({ family }) => family);
+    const family = families.find((each) => each === this.family) ?? families[0];
+    const names = [...answer.keys()];
+    return [names.filter((_, at) => families[at] === family), names.filter((_, at) => families[at] !== family)];
+  }
+
+  /** The families take turns until one has connected. From then on, the other one is the last resort. */
+  private *order(current: string[], other: string[], balancer: () => Balancer): Generator<string, void> {
+    while (current[0] !== undefined) {
+      const address = current.length > 1 ? pickAddress(balancer(), current) : current[0];
+      yield address;
+      current = current.filter((each) => each !== address);
+      if (other.length > 0 && (!this.family || current.length === 0)) [current, other] = [other, current];
+    }
+  }
+
+  private reportFailures({ failures }: Race, balancer: Balancer): void {
+    for (const [address, outcome] of failures) {
+      if (!this.offered.includes(address)) continue;
+      const choice = beginAt(balancer, this.offered, address);
+      choice.record(outcome);
+      choice.end();
+    }
+  }
+}
+
+/** Counts an attempt as a call in flight, so that simultaneous connections spread. */
+function occupy(balancer: Balancer, address: string): Instance {
+  const now = performance.now();
+  const instance = balancer.instances.at([address], 0, now);
+  instance.begin(now);
+  return instance;
+}
+
+async function resolve({ hostname, protocol, port }: Target): Promise<Answer> {
+  const family = isIP(hostname);
+  const found = family ? [{ address: hostname, family }] : await lookup(hostname);
+  port ||= protocol === "https:" ? "443" : "80";
+  return new Map(found.map((each) => [`${each.family === 6 ? `[${each.address}]` : each.address}:${port}`, each]));
+}
+
+/** Asks as `net.connect` does, so that a replacement of `dns.lookup` applies. */
+function lookup(hostname: string): Promise<dns.LookupAddress[]> {
+  return new Promise((resolve, reject) => {
+    dns.lookup(hostname, { all: true, hints: dns.ADDRCONFIG }, (error, found: string | dns.LookupAddress[]) => {
+      if (error) reject(error);
+      else resolve(typeof found === "string" ? [{ address: found, family: isIP(found) }] : found);
+    });
+  });
+}

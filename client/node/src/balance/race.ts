@@ -1,0 +1,89 @@
+// Tries addresses until one has completed its handshakes. Attempts overlap, so that a silent address costs little time.
+
+import type { Socket } from "node:net";
+
+import { outcomeOfTransfer } from "../errors";
+import { CONNECT, type Outcome } from "../outcome";
+import { text } from "../shape";
+import { clearTimeout, setTimeout } from "../timers";
+import type { OnConnect } from "./undici";
+
+/** About the delay of Happy Eyeballs (RFC 8305). */
+const STAGGER_MS = 300;
+const TIMED_OUT = "UND_ERR_CONNECT_TIMEOUT";
+
+export interface Connected {
+  readonly address: string;
+  readonly socket: Socket;
+}
+
+export class Race {
+  /** The addresses that have failed, or that a later attempt has overtaken. */
+  readonly failures = new Map<string, Outcome>();
+  private readonly pending = new Map<string, Socket>();
+  private readonly errors: Error[] = [];
+  private timer: NodeJS.Timeout | undefined;
+
+  constructor(
+    private readonly addresses: Iterator<string, void>,
+    private readonly connect: (address: string, callback: OnConnect) => Socket,
+  ) {}
+
+  async run(): Promise<Connected> {
+    try {
+      return await new Promise(this.tryNext.bind(this));
+    } finally {
+      clearTimeout(this.timer);
+      // Only an error stops the connector's own timer.
+      for (const socket of this.pending.values()) socket.destroy(new Error("the connection is no longer needed"));
+      this.pending.clear();
+    }
+  }
+
+  private tryNext(resolve: (winner: Connected) => void, reject: (error: unknown) => void): void {
+    clearTimeout(this.timer);
+    const { done, value: address } = this.addresses.next();
+    if (done) {
+      if (this.pending.size === 0) reject(combined(this.errors));
+      return;
+    }
+    const next = this.tryNext.bind(this, resolve, reject);
+    const onConnect: OnConnect = (...[error]) => {
+      const socket = this.pending.get(address);
+      if (!socket) return;
+      this.record(address, error);
+      if (!error) resolve({ address, socket });
+      else if (isUnreachable(error)) next();
+      else reject(error);
+    };
+    this.timer = setTimeout(next, STAGGER_MS);
+    try {
+      this.pending.set(address, this.connect(address, onConnect));
+    } catch (error) {
+      reject(error);
+    }
+  }
+
+  private record(address: string, error: Error | null): void {
+    if (error) {
+      this.errors.push(error);
+      this.failures.set(address, outcomeOfTransfer(error, "connect"));
+    } else {
+      const started = [...this.pending.keys()];
+      for (const earlier of started.slice(0, started.indexOf(address))) this.failures.set(earlier, CONNECT);
+    }
+    this.pending.delete(address);
+  }
+}
+
+/** Any other error, such as an invalid certificate, reaches the caller. */
+function isUnreachable(error: Error): boolean {
+  return "syscall" in error || [TIMED_OUT, "ECONNRESET"].includes(text(error, "code"));
+}
+
+/** Returns the error that fetch has without the option. Node aggregates only those of TCP's handshake. */
+function combined(errors: readonly Error[]): unknown {
+  if (errors.length === 1) return errors[0];
+  const other = errors.find((error) => text(error, "syscall") !== "connect");
+  return other ?? Object.assign(new AggregateError(errors), { code: text(errors[0], "code") });
+}
