@@ -61,6 +61,7 @@ type agent interface {
 	instancesOf(service *Service) *instanceTable
 	events() *listeners
 	openRedirects() *redirects
+	balancing() *balancer
 	// spendRetry takes a retry from the service's budget, if its breaker allows retries, or else an earned one.
 	spendRetry(ctx context.Context, service *Service, failure Outcome) bool
 	fallbacks(service *Service) *fallbackStore

@@ -14,6 +14,7 @@ import (
 type exchange struct {
 	request     *http.Request
 	permit      *permitState
+	balanced    *balancedCall           // Nil without Balance.
 	cancel      context.CancelCauseFunc // Nil unless the policy has a timeout.
 	hasTimedOut atomic.Bool
 
@@ -39,6 +40,9 @@ func (e *exchange) send(ctx context.Context, base http.RoundTripper) (response *
 	e.pace = pace{isWaiting: true, since: now()}
 	transport, _ := base.(*http.Transport)
 	ctx = e.trace(ctx, transport != nil && transport.MaxConnsPerHost > 0)
+	if e.balanced != nil {
+		ctx = e.balanced.attach(ctx)
+	}
 	// The timeout is a timer, not a deadline, because it must not end a stream or a long download.
 	if e.permit.terms.timeout > 0 {
 		ctx, e.cancel = context.WithCancelCause(ctx)
@@ -58,7 +62,7 @@ func (e *exchange) send(ctx context.Context, base http.RoundTripper) (response *
 			e.release()
 		}
 	}()
-	if response, err = base.RoundTrip(sent); err != nil {
+	if response, err = e.balanced.roundTrip(base, sent); err != nil {
 		return response, e.fail(err, "connect")
 	}
 	if response != nil {
@@ -133,8 +137,9 @@ func (e *exchange) fail(err error, kind string) error {
 	return err
 }
 
-// release frees the context of the policy's timeout.
+// release frees the context of the policy's timeout, and the connection.
 func (e *exchange) release() {
+	e.balanced.release()
 	if e.cancel != nil {
 		e.timeout.Stop()
 		e.cancel(nil)
@@ -219,6 +224,7 @@ func (e *exchange) end(outcome Outcome) {
 	}
 	call := e.permit.soFar(outcome, e.uploadPauses+e.pace.callersTime())
 	call.status = e.status
+	e.balanced.end(call)
 	if e.redirect != nil && outcome.Result == Success {
 		e.permit.service.agent.openRedirects().hold(e.redirect, e.permit, call)
 	} else {

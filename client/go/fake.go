@@ -74,6 +74,7 @@ func (f *Fake) change(service string, change func(*fakeBreaker)) {
 type fakeAgent struct {
 	warnings
 	redirects
+	balancer
 	listeners listeners
 	mutex     sync.Mutex
 	breakers  map[string]*fakeBreaker

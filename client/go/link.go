@@ -25,6 +25,7 @@ const (
 type link struct {
 	warnings
 	redirects
+	balancer
 	options     Options
 	due, urgent chan struct{} // They wake the writer: after the batch interval, or at once.
 	stop        context.CancelFunc

@@ -34,6 +34,13 @@ type Transport struct {
 	Base http.RoundTripper
 	// Name returns the service of a request. The default is the [HostName] of its URL.
 	Name func(*http.Request) string
+	// Balance moves calls away from sick instances. A connection is retired after a 5xx or a timeout, up to three times a
+	// second for each name after the first ten, and at an age of about a minute. Its calls in flight continue.
+	//
+	// An [*http.Transport] is cloned, so configure it before the first request, and close idle connections through this
+	// Transport. A clone lacks what [http.Transport.RegisterProtocol] has set for "http" or "https". With any other Base,
+	// or one with its own TLSNextProto, a retired HTTP/2 connection gets a last call. A request through a proxy is only guarded.
+	Balance bool
 }
 
 // HostName returns a URL's host in lower case, with its port unless that is the scheme's default.
@@ -55,7 +62,11 @@ func (t *Transport) RoundTrip(request *http.Request) (*http.Response, error) {
 		}
 		return nil, err
 	}
-	return (&exchange{request: request, permit: permit}).send(ctx, t.base())
+	e := &exchange{request: request, permit: permit}
+	if t.Balance {
+		e.balanced = t.Client.agent.balancing().begin(t, request, permit)
+	}
+	return e.send(ctx, t.base())
 }
 
 // admit returns the permit and the context of a request. One that follows a redirect within a service continues its call.
@@ -88,6 +99,9 @@ func (t *Transport) service(request *http.Request) *Service {
 // CloseIdleConnections closes those of the base transport.
 func (t *Transport) CloseIdleConnections() {
 	(&http.Client{Transport: t.base()}).CloseIdleConnections()
+	if t.Balance && t.Client != nil {
+		t.Client.agent.balancing().senderOf(t).closeIdleConnections()
+	}
 }
 
 func (t *Transport) base() http.RoundTripper {

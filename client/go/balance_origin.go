@@ -1,0 +1,120 @@
+package breakerd
+
+import (
+	"container/list"
+	"crypto/tls"
+	"maps"
+	"math/rand/v2"
+	"net"
+	"net/http/httptrace"
+	"net/netip"
+	"sync"
+	"time"
+)
+
+const (
+	// New instances get calls within about a minute, and connections that were opened together do not end together.
+	connectionAgeMin = 50 * time.Second
+	connectionAgeMax = 70 * time.Second
+
+	// A service that fails everywhere gets only a few more handshakes.
+	retirementBurst    = 10
+	retirementInterval = time.Second / 3
+)
+
+// origin is what a client knows about its connections to one name.
+type origin struct {
+	key originKey
+	// The balancer's mutex guards these.
+	calls     int
+	idleEntry *list.Element
+	idleSince time.Duration
+
+	mutex     sync.Mutex // Also guards its pools, connections and calls. All methods in this file need it.
+	pools     map[*sender]*originPool
+	refilled  time.Duration // When the token bucket is full again.
+	nextSweep time.Duration
+}
+
+// originPool has the connections of one sender to an origin.
+type originPool struct {
+	connections map[connectionKey]*keptConnection
+	calls       int
+	clone       int             // The one that gets new calls.
+	latest      *keptConnection // That of the last call. With HTTP/2, the next call gets it too.
+	replacing   chan struct{}   // Not nil while a call replaces a retired HTTP/2 connection.
+}
+
+// connectionKey identifies a connection without keeping its buffers alive, because net/http does not say when it closes.
+type connectionKey struct {
+	local, remote netip.AddrPort
+	clone         int
+}
+
+type keptConnection struct {
+	key                         connectionKey
+	expires, seen, askedToClose time.Duration
+	calls, unanswered           int
+	isHTTP1, isHTTP2            bool // Both are false while the protocol is unknown.
+	isProxied                   bool
+	isRetired, isClosed         bool
+}
+
+func (o *origin) poolOf(s *sender, at time.Duration) *originPool {
+	if at >= o.nextSweep {
+		o.nextSweep = at + instanceSweepTime
+		maps.DeleteFunc(o.pools, func(_ *sender, p *originPool) bool {
+			maps.DeleteFunc(p.connections, func(_ connectionKey, k *keptConnection) bool {
+				return k.calls == 0 && at-k.seen > connectionAgeMax
+			})
+			return p.calls == 0 && len(p.connections) == 0
+		})
+	}
+	if o.pools[s] == nil {
+		o.pools[s] = &originPool{connections: map[connectionKey]*keptConnection{}}
+	}
+	return o.pools[s]
+}
+
+// retireForToken leaves the connection in use if the bucket is empty.
+func (o *origin) retireForToken(k *keptConnection, at time.Duration) {
+	refilled := max(o.refilled, at) + retirementInterval
+	if !k.isRetired && refilled-at <= retirementBurst*retirementInterval {
+		o.refilled, k.isRetired = refilled, true
+	}
+}
+
+// find returns nil for a connection that has no TCP addresses.
+func (p *originPool) find(got httptrace.GotConnInfo, clone int, at time.Duration) *keptConnection {
+	if got.Conn == nil {
+		return nil
+	}
+	local, _ := got.Conn.LocalAddr().(*net.TCPAddr)
+	remote, _ := got.Conn.RemoteAddr().(*net.TCPAddr)
+	if local == nil || remote == nil || local.Port == 0 {
+		return nil
+	}
+	key := connectionKey{local.AddrPort(), remote.AddrPort(), clone}
+	k := p.connections[key]
+	// A new connection may have the port of an earlier one.
+	if k == nil || !got.Reused && k.isHTTP1 {
+		k = &keptConnection{key: key, expires: at - got.IdleTime + connectionAgeMin + rand.N(connectionAgeMax-connectionAgeMin)}
+		if secured, ok := got.Conn.(*tls.Conn); ok {
+			k.isHTTP2 = secured.ConnectionState().NegotiatedProtocol == "h2"
+		}
+		p.connections[key] = k
+	}
+	return k
+}
+
+// avoidDraining moves to a clone in which no retired connection has calls. It returns false if there is none.
+func (p *originPool) avoidDraining() bool {
+	var isDraining [clonesMax]bool
+	for key, k := range p.connections {
+		isDraining[key.clone] = isDraining[key.clone] || k.isRetired && k.calls > 0
+	}
+	for clone := 0; clone < clonesMax && isDraining[p.clone]; clone++ {
+		p.clone = clone
+	}
+	return !isDraining[p.clone]
+}

@@ -1,0 +1,173 @@
+package breakerd
+
+// How a call retires and closes connections.
+//
+// Invariant: a connection is closed only while no call depends on it. A call that gets it afterwards cannot write to it,
+// so any request is safe to send again.
+
+import (
+	"context"
+	"net"
+	"net/http"
+	"net/http/httptrace"
+	"time"
+)
+
+// connectionUse is a call's hold on a connection. A call has several if its base repeats or hedges the request.
+type connectionUse struct {
+	*keptConnection
+	socket     net.Conn
+	isAnswered bool
+}
+
+// take notes the connection that net/http is about to write to. It returns true if that must be closed first.
+func (c *balancedCall) take(got httptrace.GotConnInfo) bool {
+	c.origin.mutex.Lock()
+	defer c.origin.mutex.Unlock()
+	if c.isReleased {
+		return false
+	}
+	at := now()
+	k := c.pool.find(got, c.clone, at)
+	c.current, c.isTraced = connectionUse{}, k != nil
+	if k != nil {
+		k.isProxied = k.isProxied || c.isProxied.Load()
+	}
+	if k == nil || k.isProxied {
+		c.stopReplacing()
+		return false
+	}
+	if c.review(k, at) && c.mayClose(k) {
+		k.isClosed = true
+	}
+	k.seen = at
+	c.gotClosed.Store(k.isClosed)
+	if c.body.setBlocked(k.isClosed); k.isClosed {
+		return true
+	}
+	k.calls, k.unanswered = k.calls+1, k.unanswered+1
+	c.current = connectionUse{keptConnection: k, socket: got.Conn}
+	c.uses = append(c.uses, c.current)
+	if c.stopReplacing(); c.clone == c.pool.clone {
+		c.pool.latest = k
+	}
+	return false
+}
+
+// receive follows the last attempt. The response is nil after an error.
+func (c *balancedCall) receive(response *http.Response) {
+	c.origin.mutex.Lock()
+	c.stopWaiting()
+	if c.current.keptConnection != nil && response != nil {
+		c.judge(response)
+	}
+	isTraced := c.isTraced
+	c.origin.mutex.Unlock()
+	switch {
+	case response == nil:
+	case c.isProxied.Load():
+		c.warnOnce(cannotRetire, causeProxy)
+	case !isTraced:
+		c.warnOnce(cannotRetire, causeUntraced)
+	case c.request.Method == http.MethodHead || response.StatusCode == http.StatusNoContent:
+		c.release()
+	}
+}
+
+// end takes the call's outcome, before the service does. The receiver may be nil, as for release.
+func (c *balancedCall) end(call ended) {
+	if c == nil {
+		return
+	}
+	call = c.permit.own.excuse(call)
+	c.origin.mutex.Lock()
+	defer c.origin.mutex.Unlock()
+	// With HTTP/1, net/http has closed the connection.
+	if k := c.current.keptConnection; k != nil && call.Result == Timeout && !k.isHTTP1 && !c.permit.isLate {
+		c.origin.retireForToken(k, now())
+		c.closeIfDrained(c.current)
+	}
+}
+
+// release ends the call's hold on its connections.
+func (c *balancedCall) release() {
+	if c == nil {
+		return
+	}
+	c.origin.mutex.Lock()
+	defer c.origin.mutex.Unlock()
+	if c.isReleased {
+		return
+	}
+	c.isReleased = true
+	c.stopWaiting()
+	at := now()
+	for _, use := range c.uses {
+		use.calls, use.seen = use.calls-1, at
+		c.closeIfDrained(use)
+	}
+	if c.unwatch != nil {
+		c.unwatch()
+	}
+	if c.pool != nil {
+		c.pool.calls--
+	}
+	c.balancer.leave(c.origin, at)
+}
+
+// review returns whether a connection is retired. It needs the origin's mutex, as do the methods below.
+func (c *balancedCall) review(k *keptConnection, at time.Duration) bool {
+	k.isRetired = k.isRetired || at >= k.expires
+	return k.isRetired
+}
+
+// mayClose returns whether a connection that this call has just got can be closed without failing any call.
+func (c *balancedCall) mayClose(k *keptConnection) bool {
+	// net/http passes an HTTP/1 connection on once the body is read, but before it delivers a response without one.
+	isFree := k.isHTTP1 && k.unanswered == 0 || c.sender.ownsConnections() && k.calls == 0
+	// Another base may have sent something already, which must not be repeated.
+	return isFree && c.body.isIntact() && (c.sender.ownsConnections() || len(c.uses) == 0)
+}
+
+func (c *balancedCall) judge(response *http.Response) {
+	k := c.current.keptConnection
+	k.isHTTP2 = k.isHTTP2 || response.ProtoMajor == 2
+	k.isHTTP1 = !k.isHTTP2 && response.ProtoMajor == 1
+	switch {
+	case k.isHTTP1 && (response.Close || response.StatusCode == http.StatusSwitchingProtocols):
+		// The connection has left the pool, and is not ours to close.
+		k.isClosed = true
+		delete(c.pool.connections, k.key)
+	case response.StatusCode >= 500:
+		c.origin.retireForToken(k, now())
+	}
+	// A body that is never closed must not hold its connection for good.
+	if ctx := c.request.Context(); ctx.Done() != nil {
+		c.unwatch = context.AfterFunc(ctx, c.release)
+	}
+}
+
+// closeIfDrained leaves the connections of other bases alone, because they may carry calls that bypass this transport.
+func (c *balancedCall) closeIfDrained(use connectionUse) {
+	if use.isRetired && use.calls == 0 && !use.isClosed && c.sender.ownsConnections() {
+		use.isClosed = true
+		go func() { _ = use.socket.Close() }() // TLS may block while it says goodbye.
+	}
+}
+
+func (c *balancedCall) stopWaiting() {
+	c.stopReplacing()
+	for index := range c.uses {
+		if use := &c.uses[index]; !use.isAnswered {
+			use.isAnswered = true
+			use.unanswered--
+		}
+	}
+}
+
+func (c *balancedCall) stopReplacing() {
+	if c.isReplacing {
+		close(c.pool.replacing)
+		c.isReplacing, c.pool.replacing, c.pool.latest = false, nil, nil
+	}
+}

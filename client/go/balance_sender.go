@@ -1,0 +1,99 @@
+package breakerd
+
+import (
+	"context"
+	"net/http"
+	"net/url"
+	"reflect"
+	"slices"
+	"sync"
+)
+
+// clonesMax bounds the retired HTTP/2 connections to one name that can drain at once: an hour of endless streams.
+const clonesMax = 64
+
+// sender sends the requests of one base. If it can, it uses clones, whose connections carry no calls that it cannot see.
+// net/http cannot take a busy HTTP/2 connection out of a pool, so a name moves to another clone while one drains.
+type sender struct {
+	base    *http.Transport // Nil if it cannot be cloned.
+	proxied *http.Transport
+
+	mutex  sync.Mutex
+	clones []*http.Transport
+}
+
+type senderKey struct {
+	base http.RoundTripper
+}
+
+type proxyKey struct{}
+
+func senderKeyOf(t *Transport) senderKey {
+	if reflect.TypeOf(t.base()).Kind() != reflect.Pointer {
+		return senderKey{base: t} // The base may not be comparable.
+	}
+	return senderKey{base: t.base()}
+}
+
+func newSender(base http.RoundTripper) *sender {
+	s := &sender{}
+	transport, ok := base.(*http.Transport)
+	if !ok {
+		return s
+	}
+	// Such a clone would still share the original's HTTP/2 connections.
+	if len(transport.Clone().TLSNextProto) > 0 {
+		return s
+	}
+	s.base, s.proxied = transport, cloneTransport(transport)
+	s.proxied.Proxy = func(request *http.Request) (*url.URL, error) {
+		return request.Context().Value(proxyKey{}).(func() (*url.URL, error))()
+	}
+	return s
+}
+
+// cloneTransport keeps HTTP/2 on or off. net/http would infer that anew from the clone's dialer and TLS settings.
+func cloneTransport(base *http.Transport) *http.Transport {
+	clone := base.Clone()
+	clone.ForceAttemptHTTP2 = base.TLSNextProto["h2"] != nil
+	return clone
+}
+
+func (s *sender) ownsConnections() bool {
+	return s.base != nil
+}
+
+// throughProxy returns the request for the proxied clone, or nil. It asks only once, because the answers may rotate.
+func (s *sender) throughProxy(request *http.Request) *http.Request {
+	if s.base == nil || s.base.Proxy == nil {
+		return nil
+	}
+	proxy, err := s.base.Proxy(request)
+	if proxy == nil && err == nil {
+		return nil
+	}
+	return request.WithContext(context.WithValue(request.Context(), proxyKey{}, func() (*url.URL, error) { return proxy, err }))
+}
+
+func (s *sender) clone(index int) *http.Transport {
+	s.mutex.Lock()
+	defer s.mutex.Unlock()
+	for len(s.clones) <= index {
+		clone := cloneTransport(s.base)
+		clone.Proxy = nil
+		s.clones = append(s.clones, clone)
+	}
+	return s.clones[index]
+}
+
+func (s *sender) closeIdleConnections() {
+	if !s.ownsConnections() {
+		return
+	}
+	s.mutex.Lock()
+	clones := append(slices.Clone(s.clones), s.proxied)
+	s.mutex.Unlock()
+	for _, clone := range clones {
+		clone.CloseIdleConnections()
+	}
+}
