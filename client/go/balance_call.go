@@ -18,11 +18,13 @@ const (
 
 // balancedCall sends one request of a [Transport] with Balance.
 type balancedCall struct {
-	balancer *balancer
-	sender   *sender
-	origin   *origin
-	request  *http.Request
-	permit   *permitState
+	balancer       *balancer
+	sender         *sender
+	origin         *origin
+	request        *http.Request
+	permit         *permitState
+	deadline       time.Duration // The caller's or the policy's, or zero.
+	handshakeStart func()        // The program's hook, or nil.
 
 	isProxied, gotClosed, hasWritten atomic.Bool
 
@@ -32,6 +34,7 @@ type balancedCall struct {
 	body                    *heldBody // Nil if the request can be repeated without it.
 	uses                    []connectionUse
 	current                 connectionUse // The zero value if the call has no connection that can be retired.
+	choice                  *choice       // Nil unless the call is reported for an address.
 	isTraced                bool
 	isReplacing, isReleased bool
 	unwatch                 func() bool
@@ -58,6 +61,10 @@ func (c *balancedCall) attach(ctx context.Context) context.Context {
 			wroteHeaders()
 		}
 	}
+	if c.sender.dial != nil {
+		return context.WithValue(ctx, balancedCallKey{}, c)
+	}
+	c.warnOnce("breakerd only retires connections, and cannot choose their addresses", c.sender.obstacle)
 	return ctx
 }
 
@@ -71,6 +78,7 @@ func (c *balancedCall) roundTrip(base http.RoundTripper, request *http.Request) 
 		c.warnOnce(cannotRetire, causeProxy)
 		return sendCopy(c.sender.proxied, proxied, request)
 	}
+	c.prepareDial(request.Context())
 	for attempt, source := 1, request.Body; ; attempt++ {
 		sent, body := *request, holdBody(request)
 		if sent.Body = source; body != nil {

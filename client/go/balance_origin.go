@@ -30,10 +30,12 @@ type origin struct {
 	idleEntry *list.Element
 	idleSince time.Duration
 
-	mutex     sync.Mutex // Also guards its pools, connections and calls. All methods in this file need it.
-	pools     map[*sender]*originPool
-	refilled  time.Duration // When the token bucket is full again.
-	nextSweep time.Duration
+	mutex       sync.Mutex // Also guards its pools, connections and calls. All methods in this file need it.
+	pools       map[*sender]*originPool
+	refilled    time.Duration // When the token bucket is full again.
+	nextSweep   time.Duration
+	offered     []string      // The latest answer's addresses of the family in use.
+	connectTime time.Duration // Of the latest connection.
 }
 
 // originPool has the connections of one sender to an origin.
@@ -53,6 +55,7 @@ type connectionKey struct {
 
 type keptConnection struct {
 	key                         connectionKey
+	address                     string
 	expires, seen, askedToClose time.Duration
 	calls, unanswered           int
 	isHTTP1, isHTTP2            bool // Both are false while the protocol is unknown.
@@ -99,6 +102,7 @@ func (p *originPool) find(got httptrace.GotConnInfo, clone int, at time.Duration
 	// A new connection may have the port of an earlier one.
 	if k == nil || !got.Reused && k.isHTTP1 {
 		k = &keptConnection{key: key, expires: at - got.IdleTime + connectionAgeMin + rand.N(connectionAgeMax-connectionAgeMin)}
+		k.address = remote.String()
 		if secured, ok := got.Conn.(*tls.Conn); ok {
 			k.isHTTP2 = secured.ConnectionState().NegotiatedProtocol == "h2"
 		}

@@ -30,6 +30,7 @@ func (c *balancedCall) take(got httptrace.GotConnInfo) bool {
 	at := now()
 	k := c.pool.find(got, c.clone, at)
 	c.current, c.isTraced = connectionUse{}, k != nil
+	c.choice.end(notSent)
 	if k != nil {
 		k.isProxied = k.isProxied || c.isProxied.Load()
 	}
@@ -51,6 +52,7 @@ func (c *balancedCall) take(got httptrace.GotConnInfo) bool {
 	if c.stopReplacing(); c.clone == c.pool.clone {
 		c.pool.latest = k
 	}
+	c.startChoice(k, at)
 	return false
 }
 
@@ -82,6 +84,7 @@ func (c *balancedCall) end(call ended) {
 	call = c.permit.own.excuse(call)
 	c.origin.mutex.Lock()
 	defer c.origin.mutex.Unlock()
+	c.choice.end(call)
 	// With HTTP/1, net/http has closed the connection.
 	if k := c.current.keptConnection; k != nil && call.Result == Timeout && !k.isHTTP1 && !c.permit.isLate {
 		c.origin.retireForToken(k, now())
@@ -118,6 +121,10 @@ func (c *balancedCall) release() {
 // review returns whether a connection is retired. It needs the origin's mutex, as do the methods below.
 func (c *balancedCall) review(k *keptConnection, at time.Duration) bool {
 	k.isRetired = k.isRetired || at >= k.expires
+	// A new connection gets its first call, so that a recovery is noticed.
+	if !k.isRetired && k.seen != 0 {
+		c.retireOutlier(k, at)
+	}
 	return k.isRetired
 }
 
@@ -133,6 +140,7 @@ func (c *balancedCall) judge(response *http.Response) {
 	k := c.current.keptConnection
 	k.isHTTP2 = k.isHTTP2 || response.ProtoMajor == 2
 	k.isHTTP1 = !k.isHTTP2 && response.ProtoMajor == 1
+	c.choice.rest(false) // The caller sets the pace of the body.
 	switch {
 	case k.isHTTP1 && (response.Close || response.StatusCode == http.StatusSwitchingProtocols):
 		// The connection has left the pool, and is not ours to close.

@@ -7,6 +7,7 @@ import (
 	"reflect"
 	"slices"
 	"sync"
+	"unsafe"
 )
 
 // clonesMax bounds the retired HTTP/2 connections to one name that can drain at once: an hour of endless streams.
@@ -15,20 +16,26 @@ const clonesMax = 64
 // sender sends the requests of one base. If it can, it uses clones, whose connections carry no calls that it cannot see.
 // net/http cannot take a busy HTTP/2 connection out of a pool, so a name moves to another clone while one drains.
 type sender struct {
-	base    *http.Transport // Nil if it cannot be cloned.
-	proxied *http.Transport
+	base     *http.Transport // Nil if it cannot be cloned.
+	proxied  *http.Transport
+	dial     dialFunc // Nil unless addresses are chosen.
+	obstacle string   // Why they are not.
 
 	mutex  sync.Mutex
 	clones []*http.Transport
 }
 
 type senderKey struct {
-	base http.RoundTripper
+	base    http.RoundTripper
+	dialers [4]unsafe.Pointer // A dialer that the program sets later must not be bypassed either.
 }
 
 type proxyKey struct{}
 
 func senderKeyOf(t *Transport) senderKey {
+	if b, ok := t.base().(*http.Transport); ok {
+		return senderKey{b, dialersOf(b)}
+	}
 	if reflect.TypeOf(t.base()).Kind() != reflect.Pointer {
 		return senderKey{base: t} // The base may not be comparable.
 	}
@@ -39,11 +46,16 @@ func newSender(base http.RoundTripper) *sender {
 	s := &sender{}
 	transport, ok := base.(*http.Transport)
 	if !ok {
+		s.obstacle = "Base is not an *http.Transport"
 		return s
 	}
 	// Such a clone would still share the original's HTTP/2 connections.
 	if len(transport.Clone().TLSNextProto) > 0 {
+		s.obstacle = "Base has its own TLSNextProto"
 		return s
+	}
+	if s.dial = standardDialer(transport); s.dial == nil {
+		s.obstacle = "Base has its own dialer"
 	}
 	s.base, s.proxied = transport, cloneTransport(transport)
 	s.proxied.Proxy = func(request *http.Request) (*url.URL, error) {
@@ -81,6 +93,10 @@ func (s *sender) clone(index int) *http.Transport {
 	for len(s.clones) <= index {
 		clone := cloneTransport(s.base)
 		clone.Proxy = nil
+		if s.dial != nil {
+			clone.DialContext = addressDialer{dial: s.dial}.connect
+			clone.DialTLSContext = addressDialer{dial: s.dial, secured: clone}.connect
+		}
 		s.clones = append(s.clones, clone)
 	}
 	return s.clones[index]

@@ -169,6 +169,9 @@ func (e *exchange) receive(response *http.Response) {
 	} else {
 		response.Body = &download{ReadCloser: response.Body, exchange: e, isStream: isStream}
 	}
+	if isStream {
+		e.balanced.end(ended{Outcome: outcome})
+	}
 	switch {
 	case isStream && !isComplete:
 		e.permit.nearestChoice().rest(false)

@@ -37,6 +37,11 @@ type Transport struct {
 	// Balance moves calls away from sick instances. A connection is retired after a 5xx or a timeout, up to three times a
 	// second for each name after the first ten, and at an age of about a minute. Its calls in flight continue.
 	//
+	// If a name has several addresses, new connections follow their weights, as in [Choose], and those to an outlier are
+	// retired. If an address refuses, or has not finished its handshakes after 300 ms, another is tried. That needs a Base
+	// that is an [*http.Transport] without a dialer, or with that of [http.DefaultTransport]. Any other Base only has its
+	// connections retired, and the client logs that once.
+	//
 	// An [*http.Transport] is cloned, so configure it before the first request, and close idle connections through this
 	// Transport. A clone lacks what [http.Transport.RegisterProtocol] has set for "http" or "https". With any other Base,
 	// or one with its own TLSNextProto, a retired HTTP/2 connection gets a last call. A request through a proxy is only guarded.

@@ -1,0 +1,170 @@
+package breakerd
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"io"
+	"net"
+	"os"
+	"slices"
+	"strings"
+	"time"
+)
+
+const (
+	attemptDelay    = 300 * time.Millisecond // As between the address families of a net.Dialer.
+	attemptDelayMin = 10 * time.Millisecond  // Keeps a call near its deadline from dialing all addresses at once.
+)
+
+// addressRace starts overlapping attempts to connect, until one succeeds.
+type addressRace struct {
+	call          *balancedCall
+	families      [2][]string // The preferred one is first.
+	isFamilyKnown bool
+	delay         time.Duration
+	tried         map[string]bool
+	attempts      []*dialAttempt
+}
+
+type dialAttempt struct {
+	address string
+	family  int
+	choice  *choice
+	began   time.Duration
+	err     error // Set once it has failed, or has been silent for the delay.
+}
+
+type dialResult struct {
+	attempt *dialAttempt
+	socket  net.Conn
+	err     error
+}
+
+// raceAddresses returns the first connection, or else the first error.
+func raceAddresses(
+	ctx context.Context, call *balancedCall, addresses []string, connect func(context.Context, string) (net.Conn, error),
+) (net.Conn, error) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	r, results := newAddressRace(call, addresses), make(chan dialResult)
+	var firstErr error
+	for failed := 0; failed < len(addresses); {
+		var silence <-chan time.Time
+		if len(r.attempts) < len(addresses) {
+			go r.next(ctx).run(ctx, connect, results)
+			silence = time.After(r.delay)
+		}
+		select {
+		case <-silence:
+			latest := r.attempts[len(r.attempts)-1]
+			latest.err = cmp.Or(latest.err, os.ErrDeadlineExceeded)
+		case <-ctx.Done():
+			r.report(nil)
+			return nil, ctx.Err()
+		case result := <-results:
+			if result.err == nil {
+				r.remember(r.families[result.attempt.family], now()-result.attempt.began)
+				r.report(result.attempt)
+				return result.socket, nil
+			}
+			if interruption(ctx) == "" {
+				result.attempt.err = result.err
+			}
+			if interruption(ctx) != "" || !isUnreachable(result.err) {
+				r.report(nil)
+				return nil, result.err
+			}
+			failed, firstErr = failed+1, cmp.Or(firstErr, result.err)
+		}
+	}
+	r.remember(nil, 0)
+	r.report(nil)
+	return nil, firstErr
+}
+
+func newAddressRace(call *balancedCall, addresses []string) *addressRace {
+	o := call.origin
+	o.mutex.Lock()
+	defer o.mutex.Unlock()
+	// A distant or overloaded service must not get several handshakes for each connection.
+	r := &addressRace{call: call, isFamilyKnown: len(o.offered) > 0, delay: max(attemptDelay, 2*o.connectTime), tried: map[string]bool{}}
+	if left := call.deadline - now(); left > 0 {
+		r.delay = max(min(r.delay, left/3), attemptDelayMin)
+	}
+	preferred := addresses[0]
+	if r.isFamilyKnown {
+		preferred = o.offered[0]
+	}
+	for _, address := range addresses {
+		if strings.HasPrefix(address, "[") == strings.HasPrefix(preferred, "[") {
+			r.families[0] = append(r.families[0], address)
+		} else {
+			r.families[1] = append(r.families[1], address)
+		}
+	}
+	return r
+}
+
+// next alternates between the families, unless one has connected before.
+func (r *addressRace) next(ctx context.Context) *dialAttempt {
+	a := &dialAttempt{}
+	if !r.isFamilyKnown {
+		a.family = len(r.attempts) % 2
+	}
+	if firstUntried(r.families[a.family], r.tried) == "" {
+		a.family = 1 - a.family
+	}
+	a.address, a.choice = r.call.pickAddress(ctx, r.families[a.family], r.tried)
+	a.began, r.tried[a.address], r.attempts = now(), true, append(r.attempts, a)
+	return a
+}
+
+func (a *dialAttempt) run(ctx context.Context, connect func(context.Context, string) (net.Conn, error), results chan<- dialResult) {
+	socket, err := connect(ctx, a.address)
+	select {
+	case results <- dialResult{a, socket, err}:
+	case <-ctx.Done():
+		if err == nil {
+			_ = socket.Close()
+		}
+	}
+}
+
+func (r *addressRace) remember(offered []string, connectTime time.Duration) {
+	o := r.call.origin
+	o.mutex.Lock()
+	defer o.mutex.Unlock()
+	o.offered, o.connectTime = offered, connectTime
+}
+
+// report blames neither the family that is not used, nor an address that has had less time than the winner, which may be nil.
+func (r *addressRace) report(winner *dialAttempt) {
+	for _, a := range r.attempts {
+		isExcused := winner != nil && (a.family != winner.family || a.err == os.ErrDeadlineExceeded && a.began >= winner.began)
+		if a.err == nil || isExcused {
+			a.choice.end(notSent)
+		} else {
+			a.choice.failToConnect(a.err)
+		}
+	}
+}
+
+// isUnreachable is false if either side has rejected the handshake, as for a certificate.
+func isUnreachable(err error) bool {
+	var failed *net.OpError
+	if errors.As(err, &failed) {
+		return slices.Contains([]string{"dial", "read", "write"}, failed.Op)
+	}
+	return errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, handshakeTimeoutError{})
+}
+
+// firstUntried is empty if all addresses were tried.
+func firstUntried(addresses []string, tried map[string]bool) string {
+	for _, address := range addresses {
+		if !tried[address] {
+			return address
+		}
+	}
+	return ""
+}
