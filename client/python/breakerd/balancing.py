@@ -12,16 +12,18 @@ from time import monotonic
 
 from .client import Client
 from .exchange import Exchange
+from .instances import InstanceCall
 from .permit import Call
 from .results import ABANDONED, FAILURE, SUCCESS, TIMEOUT
 from .upstreams import Upstream
+from .weighing import Weighing
 
 
 class Link:
-    """The state of one open connection."""
+    """The state of one open connection. It has no address if the program's own dialer has opened it."""
 
-    def __init__(self, upstream: Upstream) -> None:
-        self.upstream = upstream
+    def __init__(self, upstream: Upstream, address: str | None = None) -> None:
+        self.upstream, self.address = upstream, address
         self.expires_at = monotonic() + random.SystemRandom().uniform(AGE_MIN, AGE_MAX)
         self.is_retired = False
 
@@ -51,14 +53,28 @@ class Route:
         """Returns the upstream for a new connection."""
         return self._client._upstreams.opening(host, port)
 
-    def review(self, link: Link) -> None:
-        """Retires a kept connection that should not get this call."""
-        if monotonic() >= link.expires_at:
+    def weighing(self, addresses: tuple[str, ...]) -> Weighing | None:
+        """Returns the weights, if there is a choice."""
+        service = self._exchange.permit._service() if len(addresses) > 1 else None
+        return None if service is None else Weighing(self._client, service.path, addresses)
+
+    def reuse(self, link: Link) -> None:
+        """Like `use`, for a kept connection. If that is retired afterwards, the call should leave it."""
+        call = weight = None
+        if link.address and (weighing := self.weighing(link.upstream.addresses)):
+            weight, call = weighing.outlier_weight(link.address), weighing.begin(link.address)
+        if weight == 0 or monotonic() >= link.expires_at:
             link.is_retired = True
+        elif weight is not None:
+            link.retire_with_token()
+        self._exchange.permit._observer = _LinkCall(link, call)
 
     def use(self, link: Link) -> None:
-        """Attributes the call to a connection."""
-        self._exchange.permit._observer = _LinkCall(link)
+        """Attributes the call to a new connection."""
+        call = None
+        if link.address and (weighing := self.weighing(link.upstream.addresses)):
+            call = weighing.begin(link.address)
+        self._exchange.permit._observer = _LinkCall(link, call)
 
     def leave(self) -> None:
         """Attributes the call to no connection."""
@@ -69,20 +85,27 @@ class Route:
         """Logs once that the option has no effect."""
         self._client._warn_once(f"balance cannot retire connections or choose addresses, because {cause}")
 
+    def warn_only_retired(self, cause: str) -> None:
+        """Logs once that the option chooses no addresses."""
+        self._client._warn_once(f"balance only retires connections, and cannot choose addresses, because {cause}")
+
 
 class _LinkCall:
-    """Observes a permit on behalf of its connection."""
+    """Observes a permit on behalf of its connection, and of its address if that is one of several."""
 
-    def __init__(self, link: Link) -> None:
-        self._link = link
+    def __init__(self, link: Link, instance_call: InstanceCall | None) -> None:
+        self._link, self._instance_call = link, instance_call
 
     def set_resting(self, is_resting: bool) -> None:
-        pass
+        if self._instance_call:
+            self._instance_call.set_resting(is_resting)
 
     def inner_ended(self, call: Call) -> None:
         """Ignores the guards in an upload's source, whose calls have their own connections."""
 
     def ended(self, call: Call) -> None:
+        if self._instance_call:
+            self._instance_call.ended(call)
         outcome, took_us, kind, upstream = call[0], call[1] or 0, call[2] or "", self._link.upstream
         if outcome == SUCCESS:
             upstream.note_success(took_us)

@@ -13,6 +13,8 @@ class Upstream:
 
     def __init__(self) -> None:
         self.opened_at = self._refilled_at = monotonic()
+        self.family: int | None = None  # The address family that has connected.
+        self.addresses: tuple[str, ...] = ()  # Those of that family in the latest answer.
         self._tokens = TOKENS_MAX
         self._slowest_us = 0.0  # Of the recent successes.
 

@@ -12,6 +12,13 @@ timeouts and the policy's applies until the response begins.
 
 `wait` replaces the client's: the seconds for which a request may wait for its permit. Its timeouts start after that.
 
+`balance` retires a connection after a 5xx or a timeout, when its address is an outlier, and after about a minute. If the
+name has several addresses, new connections follow their weights, and try another address if one fails. A silent one gets
+half of the remaining connect timeout, and at most 2 seconds; an async client starts the next attempt after 0.3 seconds.
+A cancelled call retires its connection if it has waited twice as long as the slowest recent successes. The option needs
+httpcore 1.0.3 or httpx2. With your own pool class, network backend, `uds` or `create_connection`, connections are only
+retired. A request through a proxy, a mock or a wrapper of the transport is only guarded. Each case is logged once.
+
 Host names are in lower case, without the scheme's default port. If `key` raises or returns an invalid name, the request
 counts for its host, and that is logged once a minute. A redirect to another service, or one that is not followed, is a
 success. Set `verify` and `http2` on the inner transport: `BreakerTransport(client, httpx.HTTPTransport(http2=True))`.

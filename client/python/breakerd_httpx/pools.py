@@ -7,6 +7,7 @@ from typing import Any
 
 from breakerd.balancing import Route, extend, routing
 
+from .dialer import SyncDialer
 from .usage import AsyncBody, Body, Usage
 
 _Mixin: Any = object  # The real base is a class of either library.
@@ -65,8 +66,9 @@ class _SyncConnection(_Connection):
         return response
 
     def _connect(self, request: object) -> Any:
-        stream = super()._connect(request)
-        self._usage.opened()
+        dialer = (route := routing.get()) and SyncDialer(self, request, route)
+        stream, link = dialer.connect() if dialer and dialer.may_choose() else (super()._connect(request), None)
+        self._usage.opened(link)
         return stream
 
 
@@ -82,8 +84,12 @@ class _AsyncConnection(_Connection):
         return response
 
     async def _connect(self, request: object) -> Any:
-        stream = await super()._connect(request)
-        self._usage.opened()
+        # Other programs should not pay for importing anyio.
+        from .async_dialer import AsyncDialer
+
+        dialer = (route := routing.get()) and AsyncDialer(self, request, route)
+        stream, link = await dialer.connect() if dialer and dialer.may_choose() else (await super()._connect(request), None)
+        self._usage.opened(link)
         return stream
 
 

@@ -26,23 +26,25 @@ class Usage:
     def begin(self, connection: Any) -> object:
         """Returns the key of a new call, or raises the error at which the pool takes another connection."""
         is_open = connection._connection is not None
-        route, call = routing.get(), object()
-        if route and self._link:
-            route.review(self._link)
+        route, link, call = routing.get(), self._link, object()
+        if route and link:
+            route.reuse(link)
         with self._lock:
             if not self.takes_calls() or (is_open and connection not in self.pool.connections):
+                if route:
+                    route.leave()
                 raise self.core.ConnectionNotAvailable
             self.calls[call] = route
-        if route and self._link:
+        if route and link is None and (is_open or self._link):
+            # Another thread has just opened it, or a client without the option.
+            self._link = self._link or Link(route.upstream(self.host, self.port))
             route.use(self._link)
-        elif is_open:
-            self.opened()
         return call
 
-    def opened(self) -> None:
+    def opened(self, link: Link | None) -> None:
         """Attributes the calls that have waited for the connection."""
         if opener := routing.get():
-            self._link = link = Link(opener.upstream(self.host, self.port))
+            self._link = link = link or Link(opener.upstream(self.host, self.port))
             for route in filter(None, self.calls.copy().values()):
                 route.use(link)
 

@@ -14,6 +14,11 @@ service's share of the workers. `pool_full`, `calls_overdue` and an operator's r
 
 `wait` replaces the client's: the seconds for which a request may wait for its permit. Its timeouts start after that.
 
+`balance` retires a connection after a 5xx or a timeout, when its address is an outlier, and after about a minute. If the
+name has several addresses, new connections follow their weights, and try another address if one fails. A silent one gets
+half of the remaining connect timeout, and at most 2 seconds. It needs urllib3 2. With your own pool class, connection class
+or `create_connection`, connections are only retired. A request through a proxy is only guarded. Each case is logged once.
+
 Host names are in lower case, without the scheme's default port. If `key` raises or returns an invalid name, the request
 counts for its host, and that is logged once a minute. A redirect to another service, or one that is not followed, is a
 success. To tell a rejection from a connection error, catch `Rejected` first.

@@ -8,6 +8,8 @@ import urllib3
 
 from breakerd.balancing import Link, Route, extend, routing
 
+from .dialer import Dialer, has_default_dialer
+
 
 def balance_pool(pool: object, route: Route) -> None:
     """Prepares the pool of a request, or logs why that is impossible."""
@@ -41,11 +43,17 @@ class _Pool(urllib3.HTTPConnectionPool):
 
     def _assign_call(self, connection: Any, route: Route) -> None:
         if link := _link_of(connection):
-            route.review(link)
+            route.reuse(link)
             if not link.is_retired:
-                route.use(link)
                 return
+            route.leave()
             connection.close()
+        if not has_default_dialer(self, connection):
+            route.warn_only_retired("the program has its own pool class, connection class or create_connection")
+        elif connection.is_closed:
+            connection._breakerd_link = None
+            extend(connection, Dialer)
+            return
         connection._breakerd_link = link = Link(route.upstream(self.host, self.port))
         route.use(link)
 

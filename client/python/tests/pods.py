@@ -55,7 +55,7 @@ class Pods:
 
     def __init__(self):
         self.answer, self.sick, self.frozen, self.open = [A], set(), set(), set()
-        self.accepted, self.lookups, self.held, self.listeners = [], [], [], []
+        self.accepted, self.lookups, self.held, self.stalled, self.listeners = [], [], [], [], []
         self.numbers, self.port = itertools.count(), 0
         self.tls = tls_context(ssl.PROTOCOL_TLS_SERVER)
         self.tls.set_alpn_protocols(["h2", "http/1.1"])
@@ -92,7 +92,7 @@ class Pods:
         with suppress(OSError, h2.exceptions.ProtocolError):
             line.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             while ip in self.frozen and line.recv(4096):
-                pass
+                self.stalled.append(ip)
             if line.recv(1, socket.MSG_PEEK) == b"\x16":
                 line = self.tls.wrap_socket(line, server_side=True)
                 seen |= {"sni": line.sni, "peer": line.getpeercert()["subject"], "alpn": line.selected_alpn_protocol()}

@@ -1,0 +1,157 @@
+"""Chooses the address of a new connection, and the next one if that fails. An attempt includes the TLS handshake."""
+
+from __future__ import annotations
+
+import math
+import socket
+import ssl
+from collections.abc import Callable, Iterable
+from time import monotonic
+from types import FunctionType, MethodType
+from typing import Any, NamedTuple, TypeVar
+
+from .balancing import Link, Route
+from .hosts import host_name
+from .instances import InstanceCall
+from .outcomes import NOT_MADE, TIMED_OUT, classes_of, of_error
+from .results import Outcome
+from .upstreams import Upstream
+
+T = TypeVar("T")
+
+
+class Address(NamedTuple):
+    """One entry of the resolver's answer."""
+
+    family: int
+    sockaddr: Any
+
+    @property
+    def name(self) -> str:
+        """The name of its instance."""
+        return host_name("", *self.sockaddr[:2])
+
+    def connect(self, timeout: float | None, source: Any, options: Iterable[Any] | None) -> socket.socket:
+        """Opens a socket. `create_connection` would pass the address to the resolver, which may accept only names."""
+        line = socket.socket(self.family, socket.SOCK_STREAM, socket.IPPROTO_TCP)
+        try:
+            for option in options or ():
+                line.setsockopt(*option)
+            line.settimeout(timeout)
+            if source:
+                line.bind(source)
+            line.connect(self.sockaddr)
+        except BaseException:
+            line.close()
+            raise
+        return line
+
+
+class Dial:
+    """The attempts to open one connection, given the answer of `getaddrinfo`. They may overlap."""
+
+    def __init__(self, route: Route, upstream: Upstream, answer: Iterable[Any], timeout: float | None) -> None:
+        self._route, self._upstream = route, upstream
+        self._answer = list(dict.fromkeys(Address(entry[0], entry[4]) for entry in answer))
+        if not self._answer:
+            raise OSError("getaddrinfo returns an empty list")
+        self._untried = self._answer[:]
+        self._pending: dict[Address, tuple[float, InstanceCall | None]] = {}
+        self._previous: Address | None = None
+        self._timeout = math.inf if timeout is None else timeout
+        self._until = monotonic() + self._timeout
+
+    def run(self, connect: Callable[[Address, float | None], T], errors: tuple[type[Exception], ...]) -> tuple[T, Link]:
+        """Tries one address after another, each for a part of the time. Raises the last one's error."""
+        while True:
+            address = self.begin()
+            try:
+                return connect(address, self._time_slice()), self.succeed(address)
+            except errors as error:
+                self.fail(address, error)
+                if is_tls_refusal(error) or not self.has_next():
+                    raise
+
+    def has_next(self) -> bool:
+        """Returns whether an address and some time are left."""
+        return bool(self._untried) and monotonic() < self._until
+
+    def time_left(self) -> float | None:
+        """Returns the rest of the timeout in seconds."""
+        return None if self._until == math.inf else max(self._until - monotonic(), SLICE_MIN)
+
+    def begin(self) -> Address:
+        """Starts an attempt. It counts as a call in flight, which spreads simultaneous connections."""
+        family = self._next_family()
+        untried = {address.name: address for address in self._untried if address.family == family}
+        weighing = self._route.weighing(self._names(family))
+        self._previous = address = untried[weighing.pick(untried) if weighing else next(iter(untried))]
+        call = weighing.begin(address.name) if weighing else None
+        if call:
+            # A healthy handshake can take longer than the slowest call.
+            call.set_resting(True)
+        self._untried.remove(address)
+        self._pending[address] = (monotonic(), call)
+        return address
+
+    def succeed(self, address: Address) -> Link:
+        """Ends all attempts. Those that began earlier were silent."""
+        began, _ = self._pending[address]
+        self._end_all(silent_before=began)
+        self._upstream.family, self._upstream.addresses = address.family, self._names(address.family)
+        return Link(self._upstream, address.name)
+
+    def fail(self, address: Address, error: Exception) -> None:
+        """Reports a failure of the address, which is no call of the service."""
+        outcome = of_error(error)
+        self._end(address, outcome, classes_of(error, outcome[1]))
+        if not self._pending and not self.has_next():
+            self._upstream.family = None
+
+    def abandon(self) -> None:
+        """Ends the attempts that are left, because the caller no longer waits."""
+        if self._pending:
+            self._upstream.family = None
+            self._end_all(silent_before=monotonic() - STAGGER)
+
+    def _end_all(self, silent_before: float) -> None:
+        for address, (began, _) in self._pending.copy().items():
+            self._end(address, TIMED_OUT if began < silent_before else NOT_MADE)
+
+    def _end(self, address: Address, outcome: Outcome, classes: tuple[str, ...] = ()) -> None:
+        _, call = self._pending.pop(address)
+        if call:
+            call.ended((outcome[0], None, outcome[1], outcome[2], classes))
+
+    def _next_family(self) -> int:
+        """Until a family has connected, they alternate, starting with the resolver's first."""
+        families, known = [address.family for address in self._untried], self._upstream.family
+        if known is not None and known in families:
+            return known
+        return next((family for family in families if self._previous and family != self._previous.family), families[0])
+
+    def _names(self, family: int) -> tuple[str, ...]:
+        return tuple(address.name for address in self._answer if address.family == family)
+
+    def _time_slice(self) -> float | None:
+        """Halves the time. Equal parts would each be too short for a slow service with many addresses."""
+        left = self.time_left()
+        if not self._untried or (left is not None and left < self._timeout * LAST_SHARE):
+            return left
+        return SLICE_MAX if left is None else min(left / 2, SLICE_MAX)
+
+
+def is_tls_refusal(error: Exception) -> bool:
+    """Returns whether either side has refused the handshake, as for a certificate. No other address may hide that."""
+    return any(type(cause) in (ssl.SSLError, ssl.SSLCertVerificationError) for cause in (error, error.__cause__))
+
+
+def is_unpatched(function: object, *packages: str) -> bool:
+    """Returns whether one of these packages has defined a function or method. A saved reference would miss an earlier patch."""
+    function = function.__func__ if type(function) is MethodType else function
+    return type(function) is FunctionType and function.__globals__.get("__name__", "").partition(".")[0] in packages
+
+
+STAGGER = 0.3  # Seconds between overlapping attempts, close to that of Happy Eyeballs.
+SLICE_MIN, SLICE_MAX = 0.001, 2.0  # Seconds. Zero would make a socket non-blocking, and two allow for one lost SYN.
+LAST_SHARE = 0.2  # A smaller rest of the timeout is not split again, so at least four addresses are tried.

@@ -1,0 +1,42 @@
+"""Applies the weights of a service's instances to the addresses of a host name."""
+
+from __future__ import annotations
+
+import random
+from collections.abc import Collection, Sequence
+
+from .client import Client
+from .instances import InstanceCall
+from .picker import FAR_WORSE, Picker
+
+
+class Weighing:
+    """The present weights of several addresses."""
+
+    def __init__(self, client: Client, path: str, addresses: Sequence[str]) -> None:
+        self._addresses, self._siblings = addresses, client._instances_of(path)
+        self._weights, self._subscription = client._weights(path, len(addresses))
+
+    def pick(self, eligible: Collection[str]) -> str:
+        """Returns one of these addresses, even if all are forced open."""
+        instance = self._picker(is_ordered=False).pick(lambda instance: instance.given in eligible)
+        return instance.given if instance else random.SystemRandom().choice(tuple(eligible))
+
+    def begin(self, address: str) -> InstanceCall:
+        """Starts a call to an address."""
+        return InstanceCall(self._siblings, self._siblings.get(address), self._subscription)
+
+    def outlier_weight(self, address: str) -> float | None:
+        """Returns the address's weight, if calls should leave it for another."""
+        # An ordered picker leaves the latest failure for the next choice to avoid.
+        standing = self._picker(is_ordered=True).standing
+        weight = standing(self._siblings.get(address)).weight
+        if weight >= FAR_WORSE or (weight and self._weights.spread):
+            return None
+        best = max(standing(self._siblings.get(other)).weight for other in self._addresses)
+        return weight if weight < best * FAR_WORSE else None
+
+    def _picker(self, *, is_ordered: bool) -> Picker:
+        picker = Picker(self._siblings, self._addresses, is_ordered=is_ordered)
+        picker.weights = self._weights
+        return picker

@@ -1,0 +1,98 @@
+"""Opens httpcore's connections to chosen addresses.
+
+Each attempt runs httpcore's own code on a copy of the connection, whose network backend knows one address. So TLS and
+traces see the name.
+"""
+
+from __future__ import annotations
+
+import copy
+import socket
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+from typing import Any
+
+from breakerd.balancing import Link, Route
+from breakerd.dialing import Address, Dial, is_unpatched
+
+
+class Dialer:
+    """Opens one connection."""
+
+    def __init__(self, connection: Any, request: Any, route: Route) -> None:
+        usage = connection._usage
+        self._connection, self._request, self._route = connection, request, route
+        self._core, self._backend = usage.core, connection._network_backend
+        self._name: tuple[str, int] = (usage.host, usage.port)
+        self._timeouts = request.extensions.get("timeout", {})
+        self._errors = (self._core.ConnectError, self._core.ConnectTimeout)
+
+    def may_choose(self) -> bool:
+        """Returns whether the program has left the opening of connections to httpcore, and logs it otherwise."""
+        core, connection = self._core, self._connection
+        is_default = (
+            connection._usage.pool._breakerd_base in (core.ConnectionPool, core.AsyncConnectionPool)
+            and connection._uds is None
+            and all(
+                is_unpatched(step, core.__name__) for step in (connection._breakerd_base._connect, self._backend.connect_tcp)
+            )
+            and self._has_default_backend()
+        )
+        if not is_default:
+            self._route.warn_only_retired("the program has its own pool, network backend, uds or function that connects")
+        return is_default
+
+    def _has_default_backend(self) -> bool:
+        raise NotImplementedError
+
+    def _backoffs(self) -> Iterator[float]:
+        """Yields httpcore's seconds before each of the transport's `retries`."""
+        return (retry and 2**retry / 4 for retry in range(self._connection._retries))
+
+    def _connect_through(self, backend: object, timeout: float | None) -> Any:
+        connection, request = copy.copy(self._connection), copy.copy(self._request)
+        connection._network_backend, connection._retries = backend, 0
+        request.extensions = {**request.extensions, "timeout": {**self._timeouts, "connect": timeout}}
+        return connection._breakerd_base._connect(connection, request)
+
+
+class SyncDialer(Dialer):
+    """Tries one address after another."""
+
+    def connect(self) -> tuple[Any, Link]:
+        """Returns the stream with its link."""
+        for backoff in self._backoffs():
+            with suppress(*self._errors):
+                return self._dial()
+            self._backend.sleep(backoff)
+        return self._dial()
+
+    def _dial(self) -> tuple[Any, Link]:
+        with as_in_httpcore(self._core):
+            answer = socket.getaddrinfo(*self._name, 0, socket.SOCK_STREAM)
+            dial = Dial(self._route, self._route.upstream(*self._name), answer, self._timeouts.get("connect"))
+        return dial.run(lambda address, timeout: self._connect_through(_Backend(self._core, address), timeout), self._errors)
+
+    def _has_default_backend(self) -> bool:
+        is_default = type(self._backend) is self._core.SyncBackend
+        return is_default and is_unpatched(socket.create_connection, "socket", "gevent", "eventlet")
+
+
+class _Backend:
+    def __init__(self, core: Any, address: Address) -> None:
+        self._core, self._address = core, address
+
+    def connect_tcp(self, timeout: float | None, local_address: str | None, socket_options: Any, **_name: object) -> Any:
+        options = (*(socket_options or ()), (socket.IPPROTO_TCP, socket.TCP_NODELAY, 1))
+        with as_in_httpcore(self._core):
+            line = self._address.connect(timeout, local_address and (local_address, 0), options)
+        return self._core._backends.sync.SyncStream(line)
+
+
+@contextmanager
+def as_in_httpcore(core: Any) -> Iterator[None]:
+    """Wraps the errors of resolving and connecting."""
+    try:
+        yield
+    except OSError as error:
+        raise (core.ConnectTimeout if isinstance(error, TimeoutError) else core.ConnectError)(error) from error
