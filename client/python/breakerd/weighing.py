@@ -28,9 +28,12 @@ class Weighing:
 
     def outlier_weight(self, address: str) -> float | None:
         """Returns the address's weight, if calls should leave it for another."""
+        instance = self._siblings.get(address)
+        if not instance.failures and instance.name not in self._weights.standings:
+            return None
         # An ordered picker leaves the latest failure for the next choice to avoid.
         standing = self._picker(is_ordered=True).standing
-        weight = standing(self._siblings.get(address)).weight
+        weight = standing(instance).weight
         if weight >= FAR_WORSE or (weight and self._weights.spread):
             return None
         best = max(standing(self._siblings.get(other)).weight for other in self._addresses)

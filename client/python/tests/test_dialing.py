@@ -189,6 +189,12 @@ class Adapters(Addresses, PodStage):
                 self.connections(http, 500, 500)
         self.assertEqual(self.pods.accepted, [A] * 4)
 
+    def test_a_unix_socket_is_not_bypassed(self):
+        transport = BreakerTransport(self.fake, httpx.HTTPTransport(uds="/nonexistent/api.sock"), balance=True)
+        with self.assertLogs("breakerd"):
+            self.assertRaises(httpx.ConnectError, self.get, httpx.Client(transport=transport))
+        self.assertEqual(self.pods.lookups, [])
+
     def test_a_transports_retries_resolve_again(self):
         self.pods.answer = REFUSING
         http = httpx.Client(transport=BreakerTransport(self.fake, httpx.HTTPTransport(retries=1), balance=True))
