@@ -157,6 +157,8 @@ pub struct Balance {
     pub reduced: u64,
     /// Whether only the reduced ones fail or hang, and callers can turn to others.
     pub is_confined: bool,
+    /// Since when any instance has been reduced. Hosts of 0.2.2 do not say.
+    pub since: Option<Timestamp>,
 }
 
 /// Figures for each bucket, the current one first. Trailing zeros are left out.

@@ -20,6 +20,8 @@ pub struct Reductions {
 #[derive(Debug)]
 struct Reduction {
     since: MonoTime,
+    /// The start of the first reduction of its service that leads up to this one without a break.
+    service_since: MonoTime,
     /// When it last was an outlier.
     last: MonoTime,
     /// The calls to it, and to all instances, at that time.
@@ -39,12 +41,18 @@ impl Reductions {
             } else {
                 // Its share of the evidence counts as one call, so it stands only until more are made.
                 let share = of.calls.calls() / (of.calls + of.siblings).calls();
-                let reduction = Reduction { since: now, last: now, counted, recent: [share, 1.0] };
+                let service_since = self.since(service.as_str()).unwrap_or(now);
+                let reduction = Reduction { since: now, service_since, last: now, counted, recent: [share, 1.0] };
                 self.services.entry(service.clone()).or_default().insert(Instance::clone(instance), reduction);
                 begun.push(Instance::clone(instance));
             }
         }
         begun
+    }
+
+    /// Since when a service has had outliers, even if the first has recovered.
+    pub fn since(&self, service: &str) -> Option<MonoTime> {
+        self.services.get(service)?.values().next().map(|of| of.service_since)
     }
 
     /// Removes the reductions that are over, and returns how long each lasted.
@@ -143,6 +151,26 @@ const OVER_AFTER: Duration = Duration::from_secs(30);
 mod tests {
     use super::*;
     use crate::core::instances::Observation;
+
+    #[test]
+    fn a_service_keeps_its_start_until_its_last_outlier_has_recovered() {
+        let (service, mut siblings) = (ServiceName::parse("pay").unwrap(), Siblings::new(MonoTime::START));
+        let (mut reductions, mut starts) = (Reductions::default(), Vec::new());
+        for second in 0..200 {
+            let now = MonoTime::from_millis(second * 1_000);
+            siblings.offer(now, 3);
+            siblings.record(now, "a", Observation::Answered { took: None, was_overdue: false, is_ignored: false }, 10);
+            if second < 100 {
+                siblings.record(now, if second < 5 { "b" } else { "c" }, Observation::Failed { was_overdue: false }, 5);
+            }
+            siblings.review(now);
+            reductions.update(now, &service, &siblings);
+            reductions.end(now);
+            starts.push(reductions.since("pay"));
+        }
+        starts.dedup();
+        assert_eq!(starts, [Some(MonoTime::START), None]);
+    }
 
     #[test]
     fn a_weight_that_comes_and_goes_is_one_reduction() {

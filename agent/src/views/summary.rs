@@ -168,7 +168,8 @@ impl<'a> Row<'a> {
             (summary.verdict, summary.progress) = (Verdict::Degraded, None);
             summary.cause = causes.first().map(|of| reductions::cause(&of.instance).to_owned());
             summary.is_shadow = self.on_hosts.iter().any(|of| of.report.enforced_ppm == 0);
-            self.since = causes.iter().map(|of| of.since).min();
+            let earlier = self.on_hosts.iter().filter_map(|of| Some(start::aged(of.report.balance?.since?, of)));
+            self.since = causes.iter().map(|of| of.since).chain(earlier).min();
         }
         if summary.verdict == Verdict::Degraded {
             self.affected.extend(causes.iter().flat_map(|of| &of.nodes));

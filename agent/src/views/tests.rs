@@ -313,7 +313,7 @@ fn calls_that_hang_or_fail_on_one_instance_do_not_make_its_service_down() {
     let hanging = ServiceReport { window: (0, 0), ..troubled("pay", State::Closed, Condition::Hanging(9), 40_000) };
     for report in [hanging, failing((20, 20))] {
         for (is_confined, verdict) in [(true, Verdict::Degraded), (false, Verdict::Down)] {
-            let balance = Some(Balance { in_use: 2, reduced: 1, is_confined });
+            let balance = Some(Balance { in_use: 2, reduced: 1, is_confined, since: None });
             assert_eq!(merged(vec![ServiceReport { balance, ..report.clone() }]).verdict, verdict);
         }
     }

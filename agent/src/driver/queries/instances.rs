@@ -10,7 +10,7 @@ use crate::core::services::Service;
 use crate::core::time::MonoTime;
 use crate::driver::convert::answers;
 use crate::history::called;
-use crate::history::host_report::Balance;
+use crate::history::host_report::{Balance, Timestamp};
 use crate::history::reductions::REDUCED_LISTED;
 
 impl Queries<'_> {
@@ -47,12 +47,12 @@ impl Queries<'_> {
         is_weighted(service, services, &*self.engine.config) && !is_lifted
     }
 
-    pub(crate) fn balance(&self, now: MonoTime, service: &ServiceName) -> Option<Balance> {
+    pub(crate) fn balance(&self, now: MonoTime, service: &ServiceName, since: Option<Timestamp>) -> Option<Balance> {
         let (siblings, reduced) = (self.instances.of(service.as_str())?, self.reduced_names(service).len());
         let is_confined = reduced > 0
             && siblings.has_alternative()
             && is_weighted(service, self.engine.services(), &*self.engine.config);
-        Some(Balance { in_use: siblings.in_use(now) as u64, reduced: reduced as u64, is_confined })
+        Some(Balance { in_use: siblings.in_use(now) as u64, reduced: reduced as u64, is_confined, since })
     }
 
     /// Whether a name is that of an instance that this host calls, or avoids.

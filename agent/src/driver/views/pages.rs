@@ -117,6 +117,7 @@ impl Driver {
         if trouble.is_none() && finished < BUCKETS {
             buckets.mean_us.truncate(2);
         }
+        let reduced_since = self.reductions.since(view.name.as_str()).map(|since| clock.stamp_of(since));
         ServiceReport {
             service: view.name.to_string(),
             state: state(view.state()),
@@ -127,7 +128,7 @@ impl Driver {
             recovered: self.recovered(clock, view).map(Box::new),
             trouble: trouble.map(Box::new),
             is_retired: Some(self.recorder.ledger().is_retired(view)),
-            balance: self.queries().balance(clock.now, &view.name),
+            balance: self.queries().balance(clock.now, &view.name, reduced_since),
         }
     }
 

@@ -13,6 +13,10 @@ pub(super) struct WireBalance {
     reduced: u64,
     #[prost(bool, tag = "3")]
     is_confined: bool,
+    #[prost(uint64, optional, tag = "4")]
+    unix_ms: Option<u64>,
+    #[prost(uint64, optional, tag = "5")]
+    ago_ms: Option<u64>,
 }
 
 #[derive(Message)]
@@ -54,12 +58,14 @@ struct WireBadCalls {
 }
 
 impl WireBalance {
-    pub(super) fn of(Balance { in_use, reduced, is_confined }: Balance) -> Self {
-        Self { in_use, reduced, is_confined }
+    pub(super) fn of(Balance { in_use, reduced, is_confined, since }: Balance) -> Self {
+        let (unix_ms, ago_ms) = since.map(|since| (since.unix_ms, since.ago_ms)).unzip();
+        Self { in_use, reduced, is_confined, unix_ms, ago_ms }
     }
 
     pub(super) fn to_balance(&self) -> Balance {
-        Balance { in_use: self.in_use, reduced: self.reduced, is_confined: self.is_confined }
+        let since = self.unix_ms.zip(self.ago_ms).map(|(unix_ms, ago_ms)| Timestamp { unix_ms, ago_ms });
+        Balance { in_use: self.in_use, reduced: self.reduced, is_confined: self.is_confined, since }
     }
 }
 
