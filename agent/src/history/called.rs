@@ -11,7 +11,7 @@ use breaker_client::views::{CalledInstance, CalledInstances, ReducedInstance};
 use super::reductions::{ppm, rates, shown_weight};
 use crate::core::instances::{Siblings, Usage};
 use crate::core::time::MonoTime;
-use crate::encoding::micros;
+use crate::encoding::{micros, millis};
 
 /// Only the instances for which `is_applied` holds show a weight below the full one.
 pub fn list(
@@ -19,6 +19,7 @@ pub fn list(
     siblings: &Siblings,
     outliers: &[ReducedInstance],
     is_applied: impl Fn(&str) -> bool,
+    is_forced_open: impl Fn(&str) -> bool,
 ) -> CalledInstances {
     let outliers: BTreeMap<_, _> = outliers.iter().map(|of| (of.instance.as_str(), of)).collect();
     let names: BTreeSet<_> = siblings.called().map(|name| &**name).chain(outliers.keys().copied()).collect();
@@ -42,6 +43,12 @@ pub fn list(
         row.weight_ppm = weight.map_or(1_000_000, |of| shown_weight(now, siblings, of));
         row.calls = outlier.map(|of| of.calls).or_else(|| rates(usage.counts)).unwrap_or_default();
         row.mean_latency_us = usage.latency.map(micros);
+        if let Some((calls, at)) = siblings.latest_failures(name) {
+            (row.failures_in_a_row, row.failed_ago_ms) = (calls, Some(millis(now.since(at))));
+        }
+        if is_forced_open(name) {
+            (row.is_forced_open, row.weight_ppm) = (true, 0);
+        }
         row
     });
     CalledInstances::new(listed.collect(), omitted)

@@ -170,6 +170,10 @@ impl Explanation {
             &self.events,
             self.cluster.as_ref(),
         );
+        // Outliers already have a sentence.
+        let others = self.status.instances.listed.iter().filter(|of| !of.is_outlier);
+        let noted = others.filter_map(|of| Some(format!("Instance {} on this host: {}.", of.instance, of.status()?)));
+        sentences.extend(noted.take(INSTANCES_EXPLAINED));
         sentences.extend(self.job_pace.iter().map(|reason| format!("On this host, {}.", reason.text)));
         if let Some(own) = &self.rejections {
             let peers =
@@ -197,3 +201,6 @@ impl Explanation {
         )
     }
 }
+
+/// `status` lists the others.
+const INSTANCES_EXPLAINED: usize = 5;

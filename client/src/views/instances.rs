@@ -4,7 +4,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use crate::text::{percent, plural};
+use crate::text::{brief, percent, plural};
 
 /// An instance whose weight has fallen under a half, not by chance, and has not fully returned. Shares are in parts per million.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -76,6 +76,25 @@ pub struct CalledInstance {
     /// The latency of the host's own answers among them, in microseconds. Answers that were reported together count as
     /// the slowest of them.
     pub mean_latency_us: Option<u64>,
+    /// The host's failed calls since its latest answer. A caller that retires connections makes too few for an outlier.
+    pub failures_in_a_row: u32,
+    /// The age of the last of them.
+    pub failed_ago_ms: Option<u64>,
+    /// Whether an operator has taken it out.
+    pub is_forced_open: bool,
+}
+
+impl CalledInstance {
+    /// What is wrong with it, as in `last 2 calls failed, 5s ago`.
+    #[must_use]
+    pub fn status(&self) -> Option<String> {
+        Some(match self.failures_in_a_row {
+            _ if self.is_forced_open => "forced open".to_owned(),
+            _ if self.is_outlier => "outlier".to_owned(),
+            1 => format!("last call failed, {} ago", brief(self.failed_ago_ms?)),
+            calls => format!("last {calls} calls failed, {} ago", brief(self.failed_ago_ms?)),
+        })
+    }
 }
 
 impl CalledInstances {

@@ -106,6 +106,19 @@ fn a_host_lists_the_instances_that_it_calls() {
 }
 
 #[test]
+fn views_name_an_instance_that_was_left_after_one_failure_or_forced_open() {
+    let agent = Agent::alone("");
+    let explained = || agent.ctl(&["explain", "pay"]).well().out;
+    send(&agent, &(calls("a", "success", 30) + &calls("b", "success", 30) + &calls("b", "failure", 1)));
+    assert!(explained().contains("Instance b on this host: last call failed, "), "{}", explained());
+    send(&agent, &calls("b", "success", 1));
+    assert!(!explained().contains("Instance b"), "{}", explained());
+    agent.ctl(&["force-open", "pay/b", "--for", "1m"]).well();
+    assert!(explained().contains("Instance b on this host: forced open."), "{}", explained());
+    assert_eq!(agent.http_socket().get("/v1/instances?service=pay").send().json()["listed"][1]["weight_ppm"], 0);
+}
+
+#[test]
 fn a_long_list_keeps_the_instances_with_failures() {
     let agent = Agent::alone("");
     let lines: Vec<_> = (0..3_000).map(|pod| calls(&format!("pod-{pod}"), "success", 1)).collect();

@@ -29,7 +29,7 @@ pub(super) struct Record {
     pub(super) failed_at: Option<MonoTime>,
     answers_since: u32,
     /// Since its latest answer: the failed calls, and the overdue ones with the time of the first.
-    failures: u32,
+    pub(super) failures: u32,
     overdue: Option<(u32, MonoTime)>,
     pub(super) latest_overdue_at: MonoTime,
     pub(super) answered_at: MonoTime,

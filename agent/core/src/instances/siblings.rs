@@ -57,6 +57,12 @@ impl Siblings {
         self.records.contains_key(instance)
     }
 
+    /// This host's failed calls to an instance since its latest answer, and the time of the last.
+    pub fn latest_failures(&self, instance: &str) -> Option<(u32, MonoTime)> {
+        let record = self.records.get(instance).filter(|of| of.failures > 0)?;
+        Some((record.failures, record.failed_at?))
+    }
+
     /// The number of instances in use: as a balancer has stated it, or else those that were recently called.
     pub fn in_use(&self, now: MonoTime) -> usize {
         let is_used =

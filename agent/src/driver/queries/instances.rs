@@ -4,6 +4,7 @@ use breaker_client::views::{CalledInstances, ReducedInstance};
 use breaker_client::wire::Failure;
 
 use super::Queries;
+use crate::core::breaker::state::StateKind;
 use crate::core::instances::{Instance, is_weighted};
 use crate::core::name::ServiceName;
 use crate::core::services::Service;
@@ -36,9 +37,14 @@ impl Queries<'_> {
         let Some(siblings) = self.instances.of(service.as_str()) else { return Ok(CalledInstances::default()) };
         let reduced = self.reduced_names(&service).into_iter().take(called::LISTED);
         let reduced = reduced.filter_map(|instance| Some(self.reduced_instance(now, &service, instance)?.1));
-        Ok(called::list(now, siblings, &reduced.collect::<Vec<_>>(), |instance| {
-            self.applies_weight(&service, instance)
-        }))
+        let is_applied = |instance: &str| self.applies_weight(&service, instance);
+        let is_forced_open = |instance: &str| {
+            self.engine
+                .services()
+                .view(&format!("{service}/{instance}"))
+                .is_some_and(|of| of.state() == StateKind::ForcedOpen)
+        };
+        Ok(called::list(now, siblings, &reduced.collect::<Vec<_>>(), is_applied, is_forced_open))
     }
 
     fn applies_weight(&self, service: &ServiceName, instance: &str) -> bool {

@@ -3,7 +3,7 @@
 /** @import { BadCalls, CalledInstance, CalledInstances, ReducedInstance } from "./views" */
 
 import { byId, element, figure, fill, fillTable, serviceLink } from "./dom.js";
-import { latency, number, percent, plural } from "./format.js";
+import { duration, latency, number, percent, plural } from "./format.js";
 
 /** @param {ReducedInstance[]} reduced */
 export function drawReduced(reduced) {
@@ -39,10 +39,19 @@ function reducedRow({ service, instance, weight_ppm, share_ppm, hosts, is_applie
 }
 
 /** @param {CalledInstance} called */
-function calledRow({ instance, is_outlier, share_ppm, weight_ppm, calls, mean_latency_us }) {
+function status({ is_forced_open, is_outlier, failures_in_a_row, failed_ago_ms }) {
+  if (is_forced_open) return element("span.badge.overridden", "forced open");
+  if (is_outlier) return element("span.badge.degraded", "outlier");
+  const calls = failures_in_a_row === 1 ? "call" : plural(failures_in_a_row, "call");
+  return failed_ago_ms !== null && element("span.badge.degraded", `last ${calls} failed, ${duration(failed_ago_ms)} ago`);
+}
+
+/** @param {CalledInstance} called */
+function calledRow(called) {
+  const { instance, share_ppm, weight_ppm, calls, mean_latency_us } = called;
   return element(
     "tr",
-    element("td.name", instance, " ", is_outlier && element("span.badge.degraded", "outlier")),
+    element("td.name", instance, " ", status(called)),
     figure("of calls", percent(share_ppm, 1e6)),
     figure("weight", percent(weight_ppm, 1e6)),
     figure("failed", percent(calls.failed_ppm, 1e6)),

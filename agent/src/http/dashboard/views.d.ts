@@ -45,6 +45,9 @@ export interface ReducedInstance {
 export interface CalledInstance {
   instance: string;
   is_outlier: boolean;
+  is_forced_open: boolean;
+  failures_in_a_row: number;
+  failed_ago_ms: number | null;
   share_ppm: number;
   weight_ppm: number;
   calls: BadCalls;

@@ -16,7 +16,7 @@ pub(crate) fn render(instances: &CalledInstances, screen: Screen) -> String {
     for of in &instances.listed {
         let shares = [of.share_ppm, of.weight_ppm, of.calls.failed_ppm, of.calls.slow_ppm].map(Some).map(percent);
         let figures = shares.into_iter().chain([of.mean_latency_us.map_or("-".to_owned(), brief_us)]).map(Cell::from);
-        let status = Cell::inked(if of.is_outlier { "outlier" } else { "" }, Ink::Warning);
+        let status = Cell::inked(&of.status().unwrap_or_default(), Ink::Warning);
         table.push([of.instance.as_str().into()].into_iter().chain(figures).chain([status]).collect());
     }
     let more = (instances.omitted > 0).then(|| format!("and {} more\n", instances.omitted));
