@@ -21,6 +21,15 @@ use_node() {
   export npm_config_cache=$cache/npm
 }
 
+recent_node=$cache/node-26
+install_recent_node() {
+  [ ! -e "$recent_node/installed" ] || return 0
+  command -v micromamba >/dev/null || fail "micromamba is required, to install Node 26"
+  rm -rf "$recent_node"
+  step micromamba create --quiet --yes --prefix "$recent_node" --channel conda-forge nodejs=26
+  touch "$recent_node/installed"
+}
+
 use_go() {
   command -v go >/dev/null || fail "Go 1.25 or newer is required"
   export GOMODCACHE=${GOMODCACHE:-$cache/go/modules} GOCACHE=${GOCACHE:-$cache/go/build} GOFLAGS='-modcacherw -trimpath'
