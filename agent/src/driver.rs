@@ -41,6 +41,7 @@ mod reload;
 mod replication;
 mod requests;
 mod restart;
+mod second_attempts;
 mod subscriptions;
 mod views;
 mod waiting;

@@ -89,6 +89,16 @@ impl Recorder {
         self.ledger.fell_back(services, service, kind, tried, answered.min(tried));
     }
 
+    pub(crate) fn record_second_attempt(
+        &mut self,
+        services: &Services,
+        service: &ServiceName,
+        is_late: bool,
+        has_saved: bool,
+    ) {
+        self.ledger.record_second_attempt(services, service, is_late, has_saved);
+    }
+
     pub(crate) fn failures(&self) -> &Failures {
         &self.failures
     }

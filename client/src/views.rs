@@ -8,6 +8,7 @@ mod history;
 mod instances;
 mod pools;
 mod rejections;
+mod second_attempts;
 mod services;
 mod workers;
 
@@ -23,6 +24,7 @@ pub use history::{
 pub use instances::{BadCalls, CalledInstance, CalledInstances, ReducedInstance};
 pub use pools::{PoolService, PoolSummary};
 pub use rejections::{GoverningSetting, RecordGap, RejectionCause, RejectionPeriod, Rejections};
+pub use second_attempts::SecondAttempts;
 pub use services::{
     CallCounts, Caller, ClusterEvent, HostLane, HostSummary, HostVerdict, HostsView, LastContact, Rates,
     ServiceSummary, ServiceView, ServicesView, StateChange, Traffic, Verdict, VerdictCounts,

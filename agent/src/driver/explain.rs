@@ -30,6 +30,7 @@ impl Driver {
     ) -> Result<Explanation, Failure> {
         let paced = self.engine.services().view(service).filter(|view| view.paces_jobs());
         let job_pace = paced.and_then(|view| view.waiters.as_ref()?.pace.cause(now, &view.totals));
+        let second_attempts = self.second_attempts(service);
         let queries = Queries(Turn { driver: RefCell::new(self), now, asker: Asker { uid, ..Asker::default() } });
         let explanation = queries.explanation(service).now_or_never().expect("invariant: a turn never waits");
         let mut explanation = explanation.map_err(|error| match error {
@@ -37,6 +38,7 @@ impl Driver {
             other => answers::failure(FailureCode::InvalidArgument, other.to_string()),
         })?;
         explanation.job_pace = job_pace.as_ref().map(reason);
+        explanation.second_attempts = second_attempts;
         Ok(explanation)
     }
 }

@@ -14,6 +14,7 @@ use crate::core::instances::{
     AUDIENCE_MAX, Evidence, Faults, Observation, Siblings, is_instance, is_weighted, observation_of,
 };
 use crate::core::name::{HostId, ServiceName};
+use crate::core::outcome::Outcome;
 use crate::core::services::SlotId;
 use crate::core::time::MonoTime;
 use crate::encoding;
@@ -28,7 +29,11 @@ impl Driver {
         self.instances.record_guard(now, service.as_str(), self.engine.services());
         let policy = self.engine.config.policy_of(&service);
         for InstanceCalls { instance, calls, was_overdue, end } in choices.calls {
-            let seen = end.map_or(Some(Observation::Overdue), |call| observation_of(&policy, &call, was_overdue));
+            let seen = match end {
+                None => Some(Observation::Overdue),
+                Some(call) if was_overdue && call.outcome == Outcome::Cancelled => Some(Observation::Overtaken),
+                Some(call) => observation_of(&policy, &call, was_overdue),
+            };
             let Some(seen) = seen.filter(|_| calls > 0 && is_instance(&instance)) else { continue };
             self.instances.record(now, &service, &instance, seen, calls);
             if matches!(seen, Observation::Failed { .. })

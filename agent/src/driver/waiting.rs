@@ -25,6 +25,7 @@ impl Driver {
             }
             WaitMessage::Report(report) => return self.take_queue(now, connection, &report),
             WaitMessage::Choice(report) => return self.take_choices(now, connection, report.into()),
+            WaitMessage::SecondAttempt(attempt) => return self.count_second_attempt(&attempt),
             WaitMessage::Serves { service } => return self.add_served(connection, &service),
             WaitMessage::Hold { permit } => return registry.hold_slot(holder, PermitId::from_u64(permit)),
             WaitMessage::Release { permit } => return registry.release_slot(holder, PermitId::from_u64(permit)),

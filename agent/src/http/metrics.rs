@@ -217,6 +217,14 @@ impl Scrape {
         self.encode_counters(to, "fallbacks", help, "kind", |service| fallbacks(service, 0))?;
         let help = "Fallbacks that returned a result, by kind.";
         self.encode_counters(to, "fallbacks_answered", help, "kind", |service| fallbacks(service, 1))?;
+        let second_attempts = |service: &Measures, index: usize| -> Vec<_> {
+            let all = ["failed", "late"].into_iter().zip(service.outage_stats.second_attempts);
+            all.filter(|(_, [made, _])| *made > 0).map(|(cause, counts)| (cause, counts[index])).collect()
+        };
+        let help = "Second attempts of repeatable calls, by what happened to the first.";
+        self.encode_counters(to, "second_attempts", help, "cause", |service| second_attempts(service, 0))?;
+        let help = "Second attempts whose success the caller got, by what happened to the first.";
+        self.encode_counters(to, "second_attempts_saved", help, "cause", |service| second_attempts(service, 1))?;
         let help = "Allowed calls that a fully enforced policy would have rejected.";
         self.encode_sums(to, "would_refuse_calls", help, |service| service.totals.would_refuse as f64)?;
         let help = "Automatic recoveries, from open to closed.";

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use breaker_client::wire::instances::Weights;
+use breaker_client::wire::instances::{SecondAttempt, Weights};
 use breaker_client::wire::waiting::WaitReport;
 use breaker_client::wire::workers::{Limits, PoolReport};
 use breaker_client::wire::{Failure, FallbackRule, Purpose, Rejection, Retry};
@@ -43,6 +43,7 @@ pub enum LineRequest {
     /// Keeps a permit's slot taken after its report, until it is released.
     Hold(Option<Ticket>),
     Release(Option<Ticket>),
+    SecondAttempt(SecondAttempt),
     Waiting(WaitReport),
     /// Subscribes without a call.
     Watch {

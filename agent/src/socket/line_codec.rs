@@ -7,6 +7,7 @@ use std::fmt::{Display, Write};
 use std::str::{FromStr, Split};
 use std::time::Duration;
 
+use breaker_client::wire::instances::SecondAttempt;
 use breaker_client::wire::waiting::WaitReport;
 use breaker_client::wire::workers::{Learned, Limits, PoolDetails, PoolKind, PoolReport};
 use breaker_client::wire::{
@@ -52,6 +53,11 @@ pub fn parse(line: &str) -> Option<LineRequest> {
             let calls = vec![InstanceCalls { instance, calls, was_overdue, end }];
             LineRequest::Choices(Choices { service, offered: 0, calls })
         }
+        "repeated" => LineRequest::SecondAttempt(SecondAttempt {
+            service,
+            is_late: fields.text() == "late",
+            has_saved: fields.text() == "1",
+        }),
         "succeeded" => {
             let (ticket, calls) = (fields.ticket(), fields.count()?);
             let durations = fields.text().split_terminator(',').take(DURATIONS_MAX);
@@ -265,7 +271,7 @@ fn word(variant: impl Serialize) -> String {
 }
 
 /// Tells clients which verbs they may send.
-const REVISION: u32 = 5;
+const REVISION: u32 = 6;
 
 /// The most durations of one run of successes.
 const DURATIONS_MAX: usize = 32;

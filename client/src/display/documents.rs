@@ -9,7 +9,9 @@ use serde::Serialize;
 
 use super::summary::drill_of;
 use crate::namespace::namespace_of;
-use crate::views::{CalledInstances, HostVerdict, LatencyBaseline, Rejections, ServiceSummary, WorkerUse};
+use crate::views::{
+    CalledInstances, HostVerdict, LatencyBaseline, Rejections, SecondAttempts, ServiceSummary, WorkerUse,
+};
 use crate::wire::{
     Action, AgentStatus, CheckedService, Deploy, DetailsPage, DrillReport, Event, EventsPage, FirstFailure, HostProxy,
     KeysPage, KindCount, Known, LimitExceeded, Member, Mesh, PeerDigest, Permit, Presence, Quantiles, Reason,
@@ -109,6 +111,9 @@ pub struct ExplainedDocument<'a> {
     /// When and why this host has rejected its calls.
     #[serde(skip_serializing_if = "Option::is_none")]
     rejections: Option<&'a Rejections>,
+    /// The second attempts of this host's repeatable calls.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    second_attempts: Option<SecondAttempts>,
 }
 
 /// Whether a call is allowed.
@@ -401,11 +406,24 @@ impl<'a> ExplainedDocument<'a> {
         let service = status.services.into_iter().next()?;
         let last = &events[events.len().saturating_sub(EVENTS_SHOWN)..];
         let events = last.iter().map(|recorded| EventDocument::past(recorded, now)).collect();
-        Some(Self { service, explanation, hosts, events, summary: None, latency_baseline: None, rejections: None })
+        Some(Self {
+            service,
+            explanation,
+            hosts,
+            events,
+            summary: None,
+            latency_baseline: None,
+            rejections: None,
+            second_attempts: None,
+        })
     }
 
     pub(crate) fn with_latency_baseline(self, latency_baseline: Option<LatencyBaseline>) -> Self {
         Self { latency_baseline, ..self }
+    }
+
+    pub(crate) fn with_second_attempts(self, second_attempts: Option<SecondAttempts>) -> Self {
+        Self { second_attempts, ..self }
     }
 
     pub(crate) fn with_rejections(self, rejections: Option<&'a Rejections>) -> Self {

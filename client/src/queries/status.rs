@@ -10,7 +10,7 @@ use crate::display::explain::usual_latency;
 use crate::display::summary::{Summary, drill_of};
 use crate::display::{legacy, rejections};
 use crate::error::AskError;
-use crate::views::{CalledInstances, HostVerdict, LatencyBaseline, Rejections, ServiceView, WorkerUse};
+use crate::views::{CalledInstances, HostVerdict, LatencyBaseline, Rejections, SecondAttempts, ServiceView, WorkerUse};
 use crate::wire::{
     DetailsPage, DrillReport, DrillState, Incident, Mesh, PeerDigest, Reason, RecordedEvent, Rejection,
     ServiceBaseline, ServiceLatency, ServiceStatus, State, StatusPage, Verdict, WithPeers,
@@ -55,6 +55,8 @@ pub struct Explanation {
     events: Vec<RecordedEvent>,
     /// Why this host delays the calls of jobs, if it does.
     pub job_pace: Option<Reason>,
+    /// The second attempts of this host, if it has made any.
+    pub second_attempts: Option<SecondAttempts>,
     /// What all hosts know, if the caller has fetched that.
     pub cluster: Option<ServiceView>,
 }
@@ -91,7 +93,16 @@ impl<S: Source> Queries<S> {
         let hosts = empty_if_too_old(self.hosts(service).await)?;
         let baseline = self.0.latency_baseline(service).await?;
         let rejections = self.0.rejections(service).await?;
-        Ok(Explanation { status, baseline, rejections, hosts, events, job_pace: None, cluster: None })
+        Ok(Explanation {
+            status,
+            baseline,
+            rejections,
+            hosts,
+            events,
+            job_pace: None,
+            second_attempts: None,
+            cluster: None,
+        })
     }
 
     /// The agent's notices after a command. The command has taken effect, so a failure to fetch them is no error. It
@@ -180,6 +191,7 @@ impl Explanation {
                 self.cluster.iter().flat_map(|view| view.hosts.iter().filter(|lane| lane.node != view.coverage.node));
             sentences.extend(rejections::latest(&service.service, own, &peers.collect::<Vec<_>>()));
         }
+        sentences.extend(self.second_attempts.map(SecondAttempts::sentence));
         sentences.extend(self.baseline.map(usual_latency));
         sentences.extend(self.status.workers.iter().map(|pool| format!("On this host, {pool}.")));
         sentences
@@ -195,7 +207,7 @@ impl Explanation {
     #[must_use]
     pub fn document<'a>(&'a self, sentences: &'a [String], now: SystemTime) -> Option<ExplainedDocument<'a>> {
         let document = ExplainedDocument::new(self.status.document(), sentences, &self.hosts, &self.events, now)?;
-        let document = document.with_rejections(self.rejections.as_ref());
+        let document = document.with_rejections(self.rejections.as_ref()).with_second_attempts(self.second_attempts);
         Some(
             document.with_summary(self.cluster.as_ref().map(|view| &view.summary)).with_latency_baseline(self.baseline),
         )

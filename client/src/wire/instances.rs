@@ -27,6 +27,16 @@ pub struct ChosenCalls {
     pub end: Option<CallReport>,
 }
 
+/// The second attempt of a repeatable call that has ended.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SecondAttempt {
+    pub service: String,
+    /// Whether the first attempt was late. Otherwise it had failed.
+    pub is_late: bool,
+    /// Whether the caller got its success.
+    pub has_saved: bool,
+}
+
 /// Replaces the client's copy, together with the preceding frames that had `has_more`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Weights {
@@ -71,6 +81,9 @@ pub fn encode(mut weights: Weights, buffer: &mut BytesMut) -> Result<(), WireErr
 
 /// The protocol version that added these frames.
 pub const SINCE: u16 = 20;
+
+/// The protocol version that added [`SecondAttempt`].
+pub const SECOND_ATTEMPTS_SINCE: u16 = 21;
 
 /// So many fit with the longest names.
 const INSTANCES_PER_FRAME: usize = 256;

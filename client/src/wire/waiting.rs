@@ -6,7 +6,7 @@ use bytes::BytesMut;
 use serde::{Deserialize, Serialize};
 use tokio_util::codec::Encoder;
 
-use super::instances::ChoiceReport;
+use super::instances::{ChoiceReport, SecondAttempt};
 use super::{CALLS_MARKER, Codec, LENGTH_LEN, RequestFrame, WireError};
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -27,6 +27,8 @@ pub enum WaitMessage {
     Continued { levels: u8, ago_us: u64, held: Option<u64>, wait_us: u64, frame: RequestFrame },
     /// This process handles the calls to a service. It gets no reply.
     Serves { service: String },
+    /// It gets no reply.
+    SecondAttempt(SecondAttempt),
 }
 
 /// One queue of a client.

@@ -164,6 +164,11 @@ fn frames_of_waiting_calls_keep_their_bytes() {
             frame: RequestFrame { id: 7, request },
         },
         WaitMessage::Serves { service: "pay".into() },
+        WaitMessage::SecondAttempt(breaker_client::wire::instances::SecondAttempt {
+            service: "pay".into(),
+            is_late: true,
+            has_saved: false,
+        }),
     ];
     let goldens = bytes_of(concat!(include_str!("../golden/waiting.txt"), include_str!("../golden/holds.txt")));
     for (message, golden) in messages.into_iter().zip(goldens) {

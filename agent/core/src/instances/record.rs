@@ -20,6 +20,8 @@ pub enum Observation {
     Failed {
         was_overdue: bool,
     },
+    /// It was overdue, and was cancelled because another attempt has answered.
+    Overtaken,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -31,6 +33,8 @@ pub(super) struct Record {
     /// Since its latest answer: the failed calls, and the overdue ones with the time of the first.
     pub(super) failures: u32,
     overdue: Option<(u32, MonoTime)>,
+    /// Whether one of those was overtaken. Alone, it is no sign of a hang, because it has not waited long.
+    was_overtaken: bool,
     pub(super) latest_overdue_at: MonoTime,
     pub(super) answered_at: MonoTime,
     waiting: Waiting,
@@ -58,6 +62,7 @@ impl Record {
                 let (overdue, _) = self.overdue.get_or_insert((0, now));
                 (*overdue, self.latest_overdue_at) = (overdue.saturating_add(calls), now);
             }
+            Observation::Overtaken => self.was_overtaken = self.overdue.is_some(),
             Observation::Failed { was_overdue } => {
                 self.overdue.take_if(|(overdue, _)| {
                     *overdue = overdue.saturating_sub(if was_overdue { calls } else { 0 });
@@ -68,7 +73,7 @@ impl Record {
             }
             Observation::Answered { took, is_ignored, .. } => {
                 (self.failures, self.overdue, self.answers_since) = (0, None, self.answers_since.saturating_add(calls));
-                self.answered_at = now;
+                (self.answered_at, self.was_overtaken) = (now, false);
                 self.failed_at.take_if(|_| self.answers_since >= ANSWERS_TO_CLEAR);
                 if let Some(took) = took {
                     self.latencies.truncate(LATENCIES - 1);
@@ -121,7 +126,9 @@ impl Record {
     }
 
     fn hung(&self, now: MonoTime, slow_after: Duration) -> Option<(u32, MonoTime)> {
-        self.overdue.filter(|(_, since)| now.since(*since) >= slow_after.max(HUNG_AFTER))
+        self.overdue.filter(|(calls, since)| {
+            *calls > u32::from(self.was_overtaken) && now.since(*since) >= slow_after.max(HUNG_AFTER)
+        })
     }
 
     /// Whether its recent answers include a success. Ignored ones alone may have skipped the work.
@@ -151,7 +158,7 @@ impl Waiting {
                 self.calls = self.calls.saturating_add(calls);
             }
             Observation::Answered { was_overdue: true, .. } => *self = Self::default(),
-            Observation::Failed { was_overdue: true } => {
+            Observation::Failed { was_overdue: true } | Observation::Overtaken => {
                 (self.calls, self.since) = (self.calls.saturating_sub(calls), now);
             }
             Observation::Answered { .. } | Observation::Failed { .. } => {}

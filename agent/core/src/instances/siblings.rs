@@ -111,7 +111,9 @@ impl Siblings {
         let (none, number) = (Counts::default(), f64::from(calls));
         let is_slow = |took: Option<Duration>| self.load.slow_after().is_some_and(|limit| took > Some(limit));
         let counts = match observation {
-            Observation::Answered { was_overdue: true, .. } | Observation::Failed { was_overdue: true } => none,
+            Observation::Answered { was_overdue: true, .. }
+            | Observation::Failed { was_overdue: true }
+            | Observation::Overtaken => none,
             Observation::Answered { took, .. } if !is_slow(took) => Counts { good: number, ..none },
             Observation::Answered { .. } | Observation::Overdue => Counts { slow: number, ..none },
             Observation::Failed { .. } => Counts { failed: number, ..none },

@@ -187,6 +187,18 @@ impl Ledger {
         *counts = [counts[0].saturating_add(tried), counts[1].saturating_add(answered)];
     }
 
+    pub fn record_second_attempt(
+        &mut self,
+        services: &Services,
+        service: &ServiceName,
+        is_late: bool,
+        has_saved: bool,
+    ) {
+        let [made, saved] = &mut self.account(services, service).outage_stats.second_attempts[usize::from(is_late)];
+        *made += 1;
+        *saved += u64::from(has_saved);
+    }
+
     fn account(&mut self, services: &Services, service: &ServiceName) -> &mut Account {
         services.prune(&mut self.accounts);
         self.accounts.entry(service.clone()).or_default()

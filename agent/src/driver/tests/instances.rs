@@ -43,6 +43,35 @@ fn a_dead_instance_loses_its_weight_and_only_all_instances_trip_the_service() {
 }
 
 #[test]
+fn overtaken_calls_reduce_a_weight_unless_there_is_only_one() {
+    for (calls, reduced) in [(1, 0), (3, 1)] {
+        let mut stand = Stand::new();
+        let client = stand.connect(Some(USER));
+        stand.weights(&client);
+        let overtaken = ["overdue payments b 1", "chosen payments b 1 1 cancelled 50000"];
+        stand.lines(&client, &overtaken.repeat(calls), false);
+        for _ in 0..10 {
+            stand.chosen(&client, "a", "success", 20);
+            assert_eq!(stand.weights(&client).len(), reduced);
+        }
+        let weights = stand.driver.instances.of(S).unwrap().weights();
+        assert!(weights.values().all(|of| of.calls.failed == 0.0), "{weights:?}");
+    }
+}
+
+#[test]
+fn explain_counts_second_attempts_and_the_requests_that_they_saved() {
+    let (mut stand, client) = Stand::with_dead_instance("");
+    stand.lines(
+        &client,
+        &["repeated payments failed 1", "repeated payments late 0", "repeated payments late 1"],
+        false,
+    );
+    let text = stand.driver.explanation(stand.now, None, S).unwrap().sentences("").concat();
+    assert!(text.contains("3 second attempts saved 2 requests: 1 of 1 after a failure, and 1 of 2 for late"), "{text}");
+}
+
+#[test]
 fn weights_stay_equal_in_shadow_mode_when_turned_off_and_under_disable() {
     for policy in ["enforce: 0%", "instance_weights: off", ""] {
         let (mut stand, client) = Stand::with_dead_instance(policy);

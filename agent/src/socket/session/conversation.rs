@@ -200,6 +200,7 @@ impl<S: Stream> Conversation<S> {
             }
             WaitMessage::Report(report) => self.naming.resolve(&mut report.service),
             WaitMessage::Choice(report) => self.naming.resolve(&mut report.service),
+            WaitMessage::SecondAttempt(attempt) => self.naming.resolve(&mut attempt.service),
             WaitMessage::Serves { service } => self.naming.resolve(service),
             WaitMessage::Hold { .. } | WaitMessage::Release { .. } => {}
         }

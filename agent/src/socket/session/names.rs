@@ -4,6 +4,7 @@
 
 use breaker_client::commands::{Command, Override};
 use breaker_client::views::{HistoryQuery, ViewRequest};
+use breaker_client::wire::instances::SecondAttempt;
 use breaker_client::wire::instances::Weights;
 use breaker_client::wire::workers::Limits;
 use breaker_client::wire::{Delayed, Rejection, Request, Response, Verdict};
@@ -52,6 +53,7 @@ pub(super) fn resolve_line(naming: &Naming, request: &mut LineRequest) {
     match request {
         LineRequest::Caller { name: service }
         | LineRequest::Acquire { service, .. }
+        | LineRequest::SecondAttempt(SecondAttempt { service, .. })
         | LineRequest::Serves { service }
         | LineRequest::Watch { service }
         | LineRequest::Claim { service, .. }

@@ -66,6 +66,7 @@ impl SavedOutageStats {
             unenforced_failed_us,
             timed_prevented_ppm,
             prevented_us,
+            second_attempts: Default::default(),
         }
     }
 }

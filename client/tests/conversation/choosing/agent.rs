@@ -92,6 +92,7 @@ impl WeighingAgent {
             WaitMessage::Report(_)
             | WaitMessage::Hold { .. }
             | WaitMessage::Release { .. }
+            | WaitMessage::SecondAttempt(_)
             | WaitMessage::Serves { .. } => {}
         }
         Some(())
