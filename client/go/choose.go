@@ -13,9 +13,9 @@ var ErrNoInstances = WithOutcome(errors.New("breakerd: the list of instances is 
 // that the cluster finds healthy, and those with few calls of this process in flight. It skips an instance whose own
 // breaker rejects calls, and is rejected only if all do, or the service does. The list may differ between calls.
 //
-// It runs call at most once. After a failure, another instance is preferred by the next choice with the same context,
-// by the next one of the client, and by a retry after [Retries.Wait]. For a fallback, call Choose inside
-// [DoWithFallback] or [DoWithPolicy].
+// It runs call at most once, unless the service is [Service.Repeatable]. After a failure, another instance is preferred by
+// the next choice with the same context, by the next one of the client, and by a retry after [Retries.Wait]. For a
+// fallback, call Choose inside [DoWithFallback] or [DoWithPolicy].
 //
 // The agent sees an instance without its scheme, credentials and query. Without an agent, or with one that has no
 // weights, an instance is skipped after five failures in a row, except for one call every 5 s.
@@ -45,6 +45,9 @@ func guardChoice[T any](ctx context.Context, c *choice, call func(context.Contex
 	if err := c.awaitPick(asking); err != nil {
 		return result, err
 	}
+	if c.service.isRepeatable && !isInAttempt(ctx) {
+		return repeatChoice(ctx, c, call)
+	}
 	var outcome ended
 	return guard(ctx, c.service, c, func(ctx context.Context) (T, error) {
 		c.start()
@@ -58,7 +61,8 @@ type choice struct {
 	service *Service
 	offered []string
 	table   *instanceTable
-	weights *weights // Those that it was picked by.
+	weights *weights  // Those that it was picked by.
+	rival   *instance // That of the first attempt, if this is the second.
 	candidate
 
 	began, took    time.Duration
@@ -140,7 +144,7 @@ func (p *permitState) nearestChoice() *choice {
 // reportToInstance precedes the service's report, so that the agent can confine a failure to its instance.
 func (p *permitState) reportToInstance(call ended) {
 	if c := p.choice.Load(); c != nil {
-		c.end(call)
+		p.endChoice(c, call)
 	} else if call.isFailure() {
 		p.nearestChoice().failInside(call)
 	}

@@ -42,6 +42,13 @@ func (c *choice) leave() {
 	}
 }
 
+// awaitsAnswer is false for an open stream.
+func (c *choice) awaitsAnswer() bool {
+	c.table.mutex.Lock()
+	defer c.table.mutex.Unlock()
+	return c.isInFlight
+}
+
 // rest marks an open stream, which is neither in flight nor overdue. One that may be quiet has no latency.
 // The receiver may be nil, as for the methods below.
 func (c *choice) rest(mayBeQuiet bool) {
@@ -67,6 +74,27 @@ func (c *choice) end(call ended) {
 	}
 }
 
+// lose ends an attempt that is no longer needed. If a later one has overtaken it, that counts against its instance.
+func (c *choice) lose(isOvertaken bool) {
+	if c == nil {
+		return
+	}
+	t := c.table
+	t.update(func() {
+		if c.hasEnded {
+			return
+		}
+		c.hasEnded = true
+		if c.leave(); isOvertaken {
+			c.instance.noteFailure()
+			t.markOverdue(c)
+		}
+		if c.isOverdue {
+			t.report(c.instance, ended{Outcome: notSent.Outcome, took: c.took}, true)
+		}
+	})
+}
+
 // failInside reports the failure of an inner guard. Each one counts, as it does for the service.
 func (c *choice) failInside(call ended) {
 	if c != nil {
@@ -80,7 +108,7 @@ func (c *choice) record(call ended) {
 	}
 	t, i := c.table, c.instance
 	if call.isFailure() {
-		i.failures, i.nextTrial = min(i.failures+1, failingAfter), now()+trialInterval
+		i.noteFailure()
 		t.failures.add(c, now())
 	} else {
 		i.failures = 0

@@ -65,6 +65,8 @@ func (c *choice) consider(index int, f *filter) candidate {
 	entry.index = index
 	if name := entry.instance.name; f.skipped[name] || slices.Contains(f.avoided, name) || f.hasServicePermit && entry.isGuarded {
 		entry.weight = 0
+	} else if c.rival != nil && (name == c.rival.name || entry.isFailing || entry.isTrial) {
+		entry.weight = 0
 	} else if f.allowsRejecting || name == f.permitted {
 		entry.weight = max(entry.weight, lastResort)
 	}

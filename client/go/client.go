@@ -64,6 +64,10 @@ type agent interface {
 	balancing() *balancer
 	// spendRetry takes a retry from the service's budget, if its breaker allows retries, or else an earned one.
 	spendRetry(ctx context.Context, service *Service, failure Outcome) bool
+	// acquireSecond is like acquire, but neither waits nor counts a rejection.
+	acquireSecond(ctx context.Context, p, first *permitState) error
+	// spendSecond is like spendRetry, but needs a closed breaker. It returns the refund, or nil if it has taken nothing.
+	spendSecond(s *secondAttempt) (refund func())
 	fallbacks(service *Service) *fallbackStore
 	fellBack(service string, kind fallbackKind, answered bool)
 	serves(name string)
@@ -129,6 +133,8 @@ type Service struct {
 	name  string
 	wait  time.Duration
 	tally atomic.Pointer[tally] // Saves the lookup by name while it has a decision.
+
+	isRepeatable bool
 }
 
 // accepts returns whether an application's outcome is valid, and logs it otherwise.

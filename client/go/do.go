@@ -50,14 +50,22 @@ func DoWithFallback[T any](
 func guard[T any](
 	ctx context.Context, service *Service, choice *choice, call func(context.Context) (T, error), outcome *ended,
 ) (result T, err error) {
-	var permit *permitState
-	plain := service.beginPlain(ctx, choice)
-	if plain != nil {
-		ctx = plain
-	} else if permit, err = service.admit(ctx, choice); err != nil {
+	if plain := service.beginPlain(ctx, choice); plain != nil {
+		return runAllowed(plain, service, plain, nil, call, outcome)
+	}
+	permit, err := service.admit(ctx, choice)
+	if err != nil {
 		outcome.Outcome = OutcomeOfError(err)
 		return result, err
-	} else if ctx = permit.context(); permit.terms.timeout > 0 && !endsWithin(ctx, permit.terms.timeout) {
+	}
+	return runAllowed(permit.context(), service, nil, permit, call, outcome)
+}
+
+// runAllowed makes and reports a call that is either plain or has a permit.
+func runAllowed[T any](
+	ctx context.Context, service *Service, plain *plainCall, permit *permitState, call func(context.Context) (T, error), outcome *ended,
+) (result T, err error) {
+	if permit != nil && permit.terms.timeout > 0 && !endsWithin(ctx, permit.terms.timeout) {
 		limited := withTimeout(ctx, permit.terms.timeout, !staysOpen(reflect.TypeFor[T]()))
 		defer limited.lift()
 		ctx = limited

@@ -157,6 +157,7 @@ func (e *exchange) receive(response *http.Response) {
 	e.hasResponded, e.uploadPauses, e.pace = true, e.pace.callersTime(), pace{since: now()}
 	setTimer(e.timeout, false, 0)
 	outcome := OutcomeOfStatus(response.StatusCode, response.Header)
+	e.permit.attempt.Load().noteAnswer(outcome, response.Header)
 	e.status = ignoredHTTP(outcome, response.StatusCode)
 	if isRedirect(response) {
 		e.redirect = response

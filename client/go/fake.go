@@ -181,6 +181,17 @@ func (a *fakeAgent) spendRetry(_ context.Context, service *Service, _ Outcome) (
 	return isAllowed
 }
 
+func (a *fakeAgent) spendSecond(s *secondAttempt) (refund func()) {
+	if !a.spendRetry(s.asking, s.service, s.failure.Outcome) {
+		return nil
+	}
+	return func() { a.with(s.service.name, func(b *fakeBreaker) { b.budget.refund() }) }
+}
+
+func (a *fakeAgent) acquireSecond(_ context.Context, p, _ *permitState) error {
+	return a.acquire(p, 0)
+}
+
 func (a *fakeAgent) fallbacks(service *Service) (store *fallbackStore) {
 	a.with(service.name, func(b *fakeBreaker) { store = &b.fallback })
 	return store

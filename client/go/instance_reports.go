@@ -62,7 +62,7 @@ func (t *instanceTable) report(i *instance, call ended, wasOverdue bool) {
 	default:
 		t.endRun(i)
 		t.addChosen(i, 1, wasOverdue, call)
-		t.isUrgent = call.isFailure()
+		t.isUrgent = t.isUrgent || call.isFailure()
 	}
 }
 
@@ -125,10 +125,16 @@ func (t *instanceTable) reportOverdue() {
 	slowAfter, at := t.currentWeights().slowAfter, now()
 	for c := t.oldest; c != nil && slowAfter > 0 && at-c.began >= slowAfter; c = t.oldest {
 		t.unwatch(c)
-		if c.isOverdue = true; len(t.lines) < instanceBytesMax {
-			t.endRun(c.instance)
-			t.lines, t.isUrgent = fmt.Appendf(t.lines, "overdue\t%s\t%s\t1\n", t.service, c.instance.name), true
-		}
+		t.markOverdue(c)
 	}
 	t.setTimer()
+}
+
+// markOverdue needs a call that is no longer watched.
+func (t *instanceTable) markOverdue(c *choice) {
+	if !c.isOverdue && !t.currentWeights().isLocal && len(t.lines) < instanceBytesMax {
+		t.endRun(c.instance)
+		t.lines, t.isUrgent = fmt.Appendf(t.lines, "overdue\t%s\t%s\t1\n", t.service, c.instance.name), true
+	}
+	c.isOverdue = true
 }

@@ -35,6 +35,7 @@ type instanceTable struct {
 	nextSweep      time.Duration
 	order          shuffle
 	failures       recentFailures
+	lateness       *lateness // Nil before the first repeatable call.
 	instanceReports
 }
 
@@ -98,6 +99,10 @@ func (t *instanceTable) forgetIdle(at time.Duration) {
 		maps.DeleteFunc(t.byName, func(_ string, i *instance) bool { return i.inFlight == 0 && at-i.seen >= instanceIdleMax })
 		t.failures.forgetOld(at)
 	}
+}
+
+func (i *instance) noteFailure() {
+	i.failures, i.nextTrial = min(i.failures+1, failingAfter), now()+trialInterval
 }
 
 // hasEndpointOf returns whether the instance can have a breaker of its own.

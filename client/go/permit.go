@@ -15,11 +15,12 @@ import (
 type permitState struct {
 	parent    context.Context
 	service   *Service
-	enclosing *permitState           // The nearest permit around this one, of any service.
-	outer     *permitState           // The nearest related one.
-	observer  *innerCalls            // Nil outside of [DoWithPolicy].
-	choice    atomic.Pointer[choice] // Nil unless the call goes to a chosen instance.
-	watched   *watchedCall           // Nil unless failures of its name are being retried.
+	enclosing *permitState                 // The nearest permit around this one, of any service.
+	outer     *permitState                 // The nearest related one.
+	observer  *innerCalls                  // Nil outside of [DoWithPolicy].
+	choice    atomic.Pointer[choice]       // Nil unless the call goes to a chosen instance.
+	attempt   atomic.Pointer[attemptState] // Nil unless the call is an attempt of a repeatable one, or runs inside it.
+	watched   *watchedCall                 // Nil unless failures of its name are being retried.
 	own       grant
 	honour    honour
 	terms     *terms
@@ -92,12 +93,18 @@ func (e ended) since(began time.Duration) ended {
 }
 
 func (s *Service) acquire(ctx context.Context, choice *choice) (*permitState, error) {
+	return s.acquireFor(ctx, choice, nil)
+}
+
+// acquireFor decides a second attempt, or any other call if that is nil.
+func (s *Service) acquireFor(ctx context.Context, choice *choice, second *secondAttempt) (*permitState, error) {
 	s.agent.openRedirects().settleBefore(ctx, s.name)
 	p := &permitState{parent: ctx, service: s, watched: s.watchCall()}
 	p.choice.Store(choice)
 	p.enclosing, _ = ctx.Value(permitKey{}).(*permitState)
 	if p.enclosing != nil {
 		p.observer = p.enclosing.observer
+		p.attempt.Store(p.enclosing.attempt.Load())
 	}
 	p.borrow()
 	p.joinRequest()
@@ -119,9 +126,14 @@ func (s *Service) acquire(ctx context.Context, choice *choice) (*permitState, er
 		g.settle(p.pending)
 		p.grant, p.pending = nil, nil
 	}
-	p.findLenders(s.wait > 0)
+	p.findLenders(s.wait > 0 && second == nil)
 	p.own.worker.outer = p.outerWorker()
-	if err := s.agent.acquire(p, s.wait); err != nil {
+	if second != nil {
+		if err := s.agent.acquireSecond(second.asking, p, second.first); err != nil {
+			p.withdraw()
+			return nil, err
+		}
+	} else if err := s.agent.acquire(p, s.wait); err != nil {
 		p.hasInnerFailure = true
 		p.report(Outcome{Result: Cancelled})
 		if rejection, ok := err.(*RejectedError); ok {
@@ -185,14 +197,22 @@ func (p *permitState) report(outcome Outcome) {
 	p.end(ended{Outcome: outcome}.since(p.began))
 }
 
+// withdraw ends a call that was never made, without telling the guards around it.
+func (p *permitState) withdraw() {
+	p.observer = nil
+	p.end(notSent)
+}
+
 func (p *permitState) end(call ended) {
-	if p.isLate {
+	hasLost := p.hasLost()
+	if p.isLate || hasLost {
 		call = ended{Outcome: Outcome{Result: Cancelled}}
 	}
 	p.mutex.Lock()
 	p.noteHang(call.Result)
-	if !p.hasEnded && call.Result != Success {
+	if !p.hasEnded && call.Result != Success && !hasLost {
 		p.observer.note(p.service.name, call.Outcome)
+		p.attempt.Load().noteAnswer(call.Outcome, nil)
 	}
 	own, hasEnded, hasInnerFailure := p.held, p.hasEnded, p.hasInnerFailure
 	isOwnAnswer := p.answersItself()
@@ -202,20 +222,24 @@ func (p *permitState) end(call ended) {
 			own.grant = nil // The inner call outlives this one, as a response body does, and reports when it ends.
 		case own.pending != nil && own.pending.Result == Abandoned && call.Result == Cancelled:
 			// A rejection has cut the inner call short.
-		case own.pending != nil:
+		case own.pending != nil && !hasLost:
 			call = *own.pending
 		case hasInnerFailure:
 			call = ended{Outcome: Outcome{Result: Cancelled}}
 		}
 	}
 	p.slot.end()
-	p.hasEnded, p.slot = true, nil
+	// The grant may be that of an inner call, whose lifted context must become unreachable from its parent.
+	p.hasEnded, p.slot, p.grant = true, nil, nil
 	p.mutex.Unlock()
 	if hasEnded {
 		return
 	}
 	p.watched.end(call.Outcome)
 	p.reportToInstance(p.own.excuse(call))
+	if hasLost {
+		own.grant.settle(&call) // Or else the lender would report the winner's result with it.
+	}
 	if p.outer == nil || !p.outer.takeBack(p.borrows, own, call, hasInnerFailure) {
 		own.grant.settle(&call)
 	}

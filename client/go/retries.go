@@ -72,12 +72,21 @@ func (b *retryBudget) spend(calls int64) bool {
 	return true
 }
 
+func (b *retryBudget) refund() {
+	b.debt, b.credited = max(b.debt-callsPerRetry, 0), b.credited-1
+}
+
 func (l *link) spendRetry(ctx context.Context, service *Service, failure Outcome) bool {
 	t := l.tallyOf(service)
 	return t.watchRetries().decide(ctx, failure, t.spendRetry)
 }
 
 func (t *tally) spendRetry(isQuick bool) bool {
+	return t.takeRetry(isQuick) != nil
+}
+
+// takeRetry returns the budget that has paid, or nil. Its refund needs the mutex.
+func (t *tally) takeRetry(isQuick bool) interface{ refund() } {
 	t.mutex.Lock()
 	defer t.mutex.Unlock()
 	d, isAway := t.decision.Load(), t.link.isAway.Load()
@@ -88,8 +97,11 @@ func (t *tally) spendRetry(isQuick bool) bool {
 		mayRetry = t.state() == StateClosed
 	}
 	if mayRetry && t.budget.spend(t.earlierCalls+t.allowed.Load()) {
-		return true
+		return &t.budget
 	}
 	isClosed := d != nil && !isAway && State(d.rejection.State) == StateClosed
-	return isQuick && isClosed && t.earned.spend(mayRetry)
+	if isQuick && isClosed && t.earned.spend(mayRetry) {
+		return &t.earned
+	}
+	return nil
 }

@@ -48,3 +48,7 @@ func (e *earnedRetries) spend(mayRetry bool) bool {
 	e.balance -= retryPrice
 	return true
 }
+
+func (e *earnedRetries) refund() {
+	e.balance = min(e.balance+retryPrice, balanceMax)
+}

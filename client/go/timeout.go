@@ -16,7 +16,8 @@ type timeoutContext struct {
 	parent   context.Context
 	deadline time.Time
 	timer    *time.Timer
-	expiry   context.Context // Ends at the deadline only.
+	expiry   context.Context // Ends by an interruption only.
+	expire   context.CancelCauseFunc
 
 	mutex         sync.Mutex
 	showsDeadline bool
@@ -27,22 +28,31 @@ type timeoutContext struct {
 }
 
 func withTimeout(parent context.Context, timeout time.Duration, showsDeadline bool) *timeoutContext {
-	expiry, expire := context.WithCancelCause(context.WithoutCancel(parent))
-	c := &timeoutContext{parent: parent, deadline: time.Now().Add(timeout), showsDeadline: showsDeadline, expiry: expiry}
-	c.timer = time.AfterFunc(timeout, func() {
-		c.mutex.Lock()
-		defer c.mutex.Unlock()
-		if c.refresh(); c.err == nil && !c.isLifted {
-			expire(context.DeadlineExceeded)
-			c.end(context.DeadlineExceeded)
-		}
-	})
+	c := withoutTimer(parent)
+	c.deadline, c.showsDeadline = time.Now().Add(timeout), showsDeadline
+	c.timer = time.AfterFunc(timeout, func() { c.interrupt(context.DeadlineExceeded) })
 	return c
+}
+
+// withoutTimer returns a context that its owner must either interrupt or lift.
+func withoutTimer(parent context.Context) *timeoutContext {
+	expiry, expire := context.WithCancelCause(context.WithoutCancel(parent))
+	return &timeoutContext{parent: parent, expiry: expiry, expire: expire}
+}
+
+// interrupt ends the context, unless it is lifted.
+func (c *timeoutContext) interrupt(err error) {
+	c.mutex.Lock()
+	defer c.mutex.Unlock()
+	if c.refresh(); c.err == nil && !c.isLifted {
+		c.expire(err)
+		c.end(err)
+	}
 }
 
 // lift removes the deadline, unless it has passed.
 func (c *timeoutContext) lift() {
-	c.timer.Stop()
+	setTimer(c.timer, false, 0)
 	c.mutex.Lock()
 	defer c.mutex.Unlock()
 	c.showsDeadline = false

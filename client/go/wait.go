@@ -27,7 +27,7 @@ func (c *Client) WithWait(wait time.Duration) *Client {
 // An inner guard that shares or honours the outer permit does not wait. Before any other waits, its related outer
 // guards give up their permits, but keep their slots of max_concurrent, which their inner calls use in turn.
 func (s *Service) WithWait(wait time.Duration) *Service {
-	return &Service{agent: s.agent, name: s.name, wait: min(max(wait, 0), waitMax)}
+	return &Service{agent: s.agent, name: s.name, wait: min(max(wait, 0), waitMax), isRepeatable: s.isRepeatable}
 }
 
 func isJob(wait time.Duration) bool {

@@ -24,6 +24,8 @@ type Policy struct {
 	TimesSample bool
 	// State is "half_open" for probes, "forced_open" for rejections, "closed" for tolerated failures, or empty.
 	State string
+	// MayRetry allows retries although there is a State.
+	MayRetry bool
 	// OnlyContinued gives the decision a share of zero, and rejects the calls that do not continue a request.
 	OnlyContinued bool
 	// Holds answers each question with "pool_wait".
@@ -216,7 +218,7 @@ func (a *Agent) weights() string {
 
 func (a *Agent) terms() string {
 	mayRetry := 0
-	if a.policy.State == "" {
+	if a.policy.State == "" || a.policy.MayRetry {
 		mayRetry = 1
 	}
 	share := 1_000_000

@@ -1,0 +1,78 @@
+package breakerd
+
+// The attempts of a repeatable choice.
+
+import (
+	"context"
+	"slices"
+)
+
+// Repeatable returns a handle with which [Choose] and [ChooseInOrder] make at most one more attempt, on another instance,
+// as soon as the first has failed or is late. It shares all state with s, and does not affect [Do]. Use it only for
+// reads, or writes with an idempotency key.
+//
+// Late follows from the service's recent answers. A second attempt needs a closed breaker and the budget of [Retries],
+// and never waits. An ignored answer, throttling, a Retry-After and a rejection are final. Unless the second attempt
+// succeeds, the caller gets the result of the first. Repeatable calls inside an attempt run once.
+//
+// Each attempt runs in its own goroutine, so the function must be safe for concurrent use, and return its result
+// instead of storing it. The loser's context is cancelled, and the caller does not wait for it. Its result is closed if
+// it is an [*net/http.Response] or has a Close method.
+//
+// A panic or [runtime.Goexit] in either attempt cancels the other, and continues in the caller's goroutine. The client
+// logs the panic's original stack. Once the call has returned, the loser's panic is only logged.
+func (s *Service) Repeatable() *Service {
+	return &Service{agent: s.agent, name: s.name, wait: s.wait, isRepeatable: true}
+}
+
+type choiceRepeater[T any] struct {
+	first *choice
+	call  func(context.Context, string) (T, error)
+}
+
+func repeatChoice[T any](ctx context.Context, c *choice, call func(context.Context, string) (T, error)) (result T, err error) {
+	permit, err := c.service.admit(ctx, c)
+	if err != nil {
+		return result, err
+	}
+	r := choiceRepeater[T]{c, call}
+	return repeat(ctx, c.service, r.attemptWith(permit), r)
+}
+
+func (r choiceRepeater[T]) findPlace(isLate bool) (*choice, bool) {
+	c := r.first
+	if isLate && !c.awaitsAnswer() {
+		return nil, false
+	}
+	other := &choice{caller: c.caller, service: c.service, table: c.table, isOrdered: c.isOrdered, rival: c.instance}
+	other.offered = slices.Clone(c.offered) // Its admission may outlast the call.
+	return other, other.pick(filter{at: now()})
+}
+
+func (r choiceRepeater[T]) secondWith(permit *permitState) *attempt[T] {
+	return r.attemptWith(permit)
+}
+
+func (r choiceRepeater[T]) attemptWith(permit *permitState) *attempt[T] {
+	c := permit.choice.Load()
+	c.start()
+	instance := c.offered[c.index] // The caller may reuse its list before a loser begins.
+	return &attempt[T]{permit: permit, call: func(ctx context.Context, outcome *ended) (T, error) {
+		result, err := runAllowed(ctx, c.service, nil, permit, func(ctx context.Context) (T, error) { return r.call(ctx, instance) }, outcome)
+		if response := responseIn(&result); response != nil {
+			permit.attempt.Load().noteAnswer(outcome.Outcome, response.Header)
+		}
+		// The function has accepted a failure, which is worth neither a second attempt nor cancelling the first.
+		if outcome.Result == Success && permit.endsWithInnerFailure() {
+			outcome.Result = Failure
+			permit.attempt.Load().isFinal.Store(true)
+		}
+		return result, err
+	}}
+}
+
+func (p *permitState) endsWithInnerFailure() bool {
+	p.mutex.Lock()
+	defer p.mutex.Unlock()
+	return p.hasInnerFailure && p.pending == nil && !p.isLent
+}
