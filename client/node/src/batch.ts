@@ -11,7 +11,7 @@ export interface Batch {
   isBacklog: boolean;
   /** They precede the reports. */
   holds: string;
-  /** The lines about instances, which also precede the reports. */
+  /** The lines about instances and second attempts, which also precede the reports. */
   choices: string[];
   /** They follow the reports, and include releases. */
   questions: string;

@@ -35,4 +35,8 @@ export class EarnedRetries {
     this.balance -= RETRY_COST;
     return true;
   }
+
+  refund(): void {
+    this.balance = Math.min(this.balance + RETRY_COST, BALANCE_MAX);
+  }
 }

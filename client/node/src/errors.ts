@@ -10,6 +10,7 @@ import {
   CALLERS_ACT,
   CANCELLED,
   GOAWAY,
+  header,
   ignoredStatus,
   isFailure,
   type Outcome,
@@ -46,6 +47,13 @@ export function rejectionOf(error: unknown): RejectedError | undefined {
   for (let cause = error, depth = 0; isObject(cause) && depth < CAUSES_MAX; cause = causeOf(cause), depth++)
     if (cause instanceof RejectedError) rejection = cause;
   return rejection;
+}
+
+/** Whether a response has `Retry-After` with any value, or an error has such a response among its causes. */
+export function asksForPause(answer: unknown): boolean {
+  for (let cause = answer, depth = 0; isObject(cause) && depth < CAUSES_MAX; cause = causeOf(cause), depth++)
+    if (header(property(property(cause, "response") ?? cause, "headers"), "retry-after")) return true;
+  return false;
 }
 
 /**

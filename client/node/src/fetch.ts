@@ -12,7 +12,9 @@ import { Limit, waitForPermit } from "./limit";
 import { acceptsStream, CALLERS_ACT, header, isStream, outcomeOfStatus, SUCCESS } from "./outcome";
 import { announceRejection, type Permit } from "./permit";
 import { RejectedError } from "./rejected";
-import { acceptOf, type Input, requestIn, snapshot, urlOf, withOptions } from "./request";
+import { runRepeatable } from "./repeat/call";
+import { copyIfRepeatable, RequestPlan, type Transmit } from "./repeat/fetch";
+import { headerOf, type Input, requestIn, snapshot, urlOf, withOptions } from "./request";
 import { rememberJob } from "./retries";
 import { hasMethod, property, text } from "./shape";
 import { observeStream } from "./stream-body";
@@ -59,7 +61,27 @@ export interface FetchOptions extends WaitOptions {
    * also apply after a redirect, but not to a request that has another dispatcher.
    */
   readonly balance?: boolean | { readonly tls: SecureContextOptions };
+  /**
+   * Sends a request once more, to another address or on another connection, as soon as it has failed or its headers are
+   * late. It applies to GET, HEAD and OPTIONS without a body, unless a request is marked as in `RepeatableInit`. It
+   * implies `balance`, and follows the rules of `ChooseOptions.repeatable`. A request that accepts a stream is never late.
+   *
+   * With another dispatcher, a proxy or another `fetch`, only a failure is repeated, on the connection that they choose.
+   * A failed response must then be under 16 KB or have arrived in full, because it could hold their last connection.
+   */
+  readonly repeatable?: boolean | undefined;
 }
+
+/** The options of one request. */
+export interface RepeatableInit extends RequestInit {
+  /**
+   * Whether the request may be sent twice, whatever its method. It needs the option `repeatable` of `guardFetch`. A
+   * streamed body, and that of a `Request`, are sent once in any case.
+   */
+  repeatable?: boolean | undefined;
+}
+
+type GuardedFetch = ((input: Input, init?: RepeatableInit) => Promise<Response>) & typeof fetch;
 
 /**
  * Returns a `fetch` that guards each request. A call ends with its body, so a truncated response is a failure. A stream
@@ -81,11 +103,13 @@ export interface FetchOptions extends WaitOptions {
  * | a redirect to another service | a success; that request is neither guarded nor counted |
  * | a timeout during a name lookup | a failure of this host; under a plain `guard`, a timeout |
  */
-export function guardFetch(client: Client, options: FetchOptions = {}): typeof fetch {
+export function guardFetch(client: Client, options: FetchOptions = {}): GuardedFetch {
   if (!hasMethod(client, "service")) throw new TypeError("guardFetch needs a Client as its first argument");
   if (typeof (options.fetch ?? fetch) !== "function") throw new TypeError("the option `fetch` must be a function");
   const waitMs = checkedWait(options.waitMs);
-  const balancing = options.balance ? new BalancingAdapter(client.agent, options.balance) : undefined;
+  const isRepeatable = options.repeatable === true;
+  const balance = options.balance || isRepeatable;
+  const balancing = balance ? new BalancingAdapter(client.agent, balance) : undefined;
   const nameOf = (url: URL): string => {
     const host = url.host || "localhost";
     const isName = (value: unknown): value is string => typeof value === "string";
@@ -114,13 +138,27 @@ export function guardFetch(client: Client, options: FetchOptions = {}): typeof f
       announceRejection();
       throw options.rejectAsNetworkError ? networkError(error) : error;
     }
-    // A signal of another implementation cannot be combined with the policy's.
-    if (signal && !caller) permit.timeoutMs = 0;
-    const hops = new Hops(permit, url, (target) => nameOf(target) === name);
-    const limit = new Limit(permit, caller);
+    // A signal of another implementation cannot be combined with that of the policy or of an attempt.
+    const hasForeignSignal = signal && !caller;
+    if (hasForeignSignal) permit.timeoutMs = 0;
+    const transmit: Transmit = (attempt, call, ...request) => {
+      const hops = new Hops(attempt.permit, url, (target) => nameOf(target) === name);
+      const limit = new Limit(attempt.permit, attempt.signal);
+      if (call) limit.onEnd = call.end.bind(call);
+      return exchange(send, ...request, attempt.permit, limit, hops);
+    };
     const balanced = balancing?.begin(permit, service.name, url);
-    if (balanced) limit.onEnd = balanced.end.bind(balanced);
-    const response = exchange(send, input, init, permit, limit, hops);
+    const copy = isRepeatable && !hasForeignSignal && !permit.contender && copyIfRepeatable(input, init);
+    const response =
+      copy && balanced
+        ? runRepeatable(
+            client.agent,
+            service.name,
+            permit,
+            caller,
+            new RequestPlan(balanced, [input, init], copy, transmit),
+          )
+        : transmit({ permit, signal: caller }, balanced, input, init);
     if (isJob(permit.waitMs)) response.then(rememberJob, rememberJob);
     return response;
   };
@@ -151,7 +189,7 @@ async function exchange(
   const upload = new Upload(permit, source == null ? request?.body : undefined);
   limit.interrupted = (outcome) => hops.attribute(upload.interrupted(outcome));
   try {
-    if (acceptsStream(acceptOf(init?.headers ?? request?.headers))) permit.expectStream();
+    if (acceptsStream(headerOf(init?.headers ?? request?.headers, "accept"))) permit.expectStream();
     const body = upload.observe(source);
     if (body !== source) init = withOptions(input, init, { body });
     if (permit.timeoutMs) init = withOptions(input, init, { signal: limit.signal });
@@ -170,6 +208,7 @@ function receive(response: Response, permit: Permit, limit: Limit): Response {
   // The response of a mock may lack any of its parts.
   const [status, headers] = [Number(property(response, "status") ?? 200), property(response, "headers")];
   const outcome = outcomeOfStatus(status, headers);
+  if (outcome !== SUCCESS) permit.contender?.noteAnswer(response);
   if (outcome !== SUCCESS) permit.report(outcome);
   else if (isStream(status, header(headers, "content-type"))) return observeStream(response, permit, limit);
   // The body of an error needs only the policy's timeout. A response cannot be copied with a status above 599.

@@ -10,7 +10,7 @@ import type { Worker } from "./worker";
 export interface Ledger {
   readonly name: string;
   /** Returns the outcome as it was counted. */
-  report(terms: Terms, outcome: Outcome, tookMs: number): Outcome;
+  report(terms: Terms, outcome: Outcome, tookMs: number, earnsRetry?: boolean): Outcome;
   addInFlight?(calls: number): void;
   /** Whether a grant still allows an inner call. */
   isCurrent(grant: Grant): boolean;
@@ -28,6 +28,8 @@ export class Grant {
   honour: Honour | undefined = undefined;
   /** Whether its failure is that of one instance among usable ones. */
   isConfined = false;
+  /** False for a second attempt. */
+  earnsRetry = true;
   private isResting = false;
 
   constructor(
@@ -79,7 +81,7 @@ export class Grant {
   /** Reports a call that is in flight. */
   report(outcome: Outcome, tookMs: number): void {
     this.isUsed = true;
-    const counted = this.ledger.report(this.terms, this.judge(outcome), tookMs);
+    const counted = this.ledger.report(this.terms, this.judge(outcome), tookMs, this.earnsRetry);
     this.worker?.end(counted, tookMs);
     this.honour?.record(this.terms, counted);
   }

@@ -1,5 +1,6 @@
 // What this process has seen of a service's responses.
 
+import type { Lateness } from "./repeat/lateness";
 import { RetryLoops } from "./retry-loops";
 import { Strikes } from "./stream-watch";
 
@@ -18,6 +19,8 @@ export class History {
   lastSuccess: { readonly tookMs: number; readonly ended: number } | undefined;
   readonly strikes = new Strikes();
   readonly retries = new RetryLoops();
+  /** Created by the first repeatable call. */
+  lateness: Lateness | undefined;
   /** By gRPC method. Other streams have an empty one. */
   private promptStreams: Map<string, number> | undefined;
   private budget = BUDGET_MAX;
@@ -36,6 +39,10 @@ export class History {
     if (this.budget < RETRY_COST) return false;
     this.budget -= RETRY_COST;
     return true;
+  }
+
+  refundRetry(): void {
+    this.budget = Math.min(this.budget + RETRY_COST, BUDGET_MAX);
   }
 
   recordStream(method: string, respondedAfterMs: number): void {

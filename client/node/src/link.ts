@@ -33,6 +33,8 @@ import {
 } from "./protocol";
 import { Questions } from "./questions";
 import { RejectedError } from "./rejected";
+import type { Cause } from "./repeat/call";
+import { acquireSpare } from "./repeat/spare";
 import type { Progress } from "./scope";
 import { ServedNames } from "./served";
 import { Slot, type SlotHolder } from "./slot";
@@ -62,6 +64,8 @@ const CHOICE_REVISION = 5;
 const SCOPE_REVISION = 5;
 /** The first revision with `serves`. */
 const SERVES_REVISION = 5;
+/** The first revision with `repeated`. */
+const REPEAT_REVISION = 6;
 const NOT_GRANTED = "the agent did not grant a permit in time";
 const POOL_WAIT_MS = 50;
 const UNCONFIRMED_FAILURES_MAX = 10;
@@ -88,7 +92,7 @@ export class Link implements Agent, ChoiceChannel, Decider, Endpoints, Listener,
   private problem = "";
   isLost = false;
   private hasWarned = false;
-  private isClosed = false;
+  private hasClosed = false;
   private unbrokenCalls = 0;
   private turn: Promise<void> | undefined;
 
@@ -120,6 +124,21 @@ export class Link implements Agent, ChoiceChannel, Decider, Endpoints, Listener,
     if (!caller.choice || (caller.waitMs > 0 && !caller.isHonoured))
       return this.admit(this.tally(service), sampled, caller);
     return caller.choice.admit((name) => this.admit(this.tally(name), sampled, caller));
+  }
+
+  acquireSpare(service: string, caller: Caller): Promise<Grant | undefined> {
+    return acquireSpare(this, service, caller);
+  }
+
+  isClosed(service: string): boolean {
+    const tally = this.tally(service);
+    return (tally.decision || !this.problem ? tally.lastState : (this.local?.state(tally) ?? "closed")) === "closed";
+  }
+
+  repeated(service: string, cause: Cause, hasSaved: boolean): void {
+    if (this.revision < REPEAT_REVISION) return;
+    this.appendChoice(`repeated\t${service}\t${cause}\t${Number(hasSaved)}\n`);
+    this.noteChange(service);
   }
 
   serves(name: string): void {
@@ -470,7 +489,7 @@ export class Link implements Agent, ChoiceChannel, Decider, Endpoints, Listener,
     [this.problem, this.isLost] = [problem, true];
     this.questions.giveUp();
     for (const tally of this.tallies.values()) {
-      if (this.local && !this.isClosed && this.events.isAwaited(tally.name))
+      if (this.local && !this.hasClosed && this.events.isAwaited(tally.name))
         this.events.observe(tally.name, this.local.state(tally));
     }
     this.restart();
@@ -579,7 +598,7 @@ export class Link implements Agent, ChoiceChannel, Decider, Endpoints, Listener,
     // The attempts in progress end first, so that the agent learns of all rejections.
     if (hasWaiters && (await this.flush())) await nextTurn();
     await this.flush();
-    this.isClosed = true;
+    this.hasClosed = true;
     this.local?.discard();
     this.connection.close();
     if (links.delete(this) && links.size === 0) process.off("exit", sendAll);

@@ -53,8 +53,8 @@ export class LocalBreakers {
       addInFlight: tally.addInFlight.bind(tally),
       isRecovering: () => isProbe,
       isCurrent: () => current().length > 0,
-      report: (_, outcome, tookMs) => {
-        const counted = tally.report(grant.terms, outcome, tookMs);
+      report: (_, outcome, tookMs, earnsRetry) => {
+        const counted = tally.report(grant.terms, outcome, tookMs, earnsRetry);
         for (const { breaker } of current()) {
           breaker.record(performance.now(), admitted.isConfined ? CANCELLED : outcome, tookMs);
           this.events.observe(breaker.name, breaker.state);

@@ -14,6 +14,8 @@ import type { InnerCalls } from "./inner";
 import type { Log } from "./log";
 import { ABANDONED, CALLERS_ACT, CANCELLED, isFailure, type Outcome, SUCCESS, TIMEOUT } from "./outcome";
 import { RejectedError } from "./rejected";
+import type { Cause } from "./repeat/call";
+import type { Contender } from "./repeat/contender";
 import type { Attempt } from "./retry-loops";
 import { type Progress, Scope } from "./scope";
 import { NO_SLOTS, type Slot } from "./slot";
@@ -36,6 +38,12 @@ export interface Agent {
   acquire(service: string, sampled: number, caller: Caller): Grant | Promise<Grant>;
   /** Grants a call if the service is closed, and needs neither a permit nor a timer. */
   allowPlain?(service: string): Grant | undefined;
+  /** Grants a second attempt if there is room at once. A refusal is not counted. */
+  acquireSpare(service: string, caller: Caller): Promise<Grant | undefined>;
+  /** Whether the breaker is closed, as far as this process knows. */
+  isClosed(service: string): boolean;
+  /** Counts the second attempt of a call that has ended. */
+  repeated?(service: string, cause: Cause, hasSaved: boolean): void;
   /** Keeps the slot of a guard whose inner call begins. */
   keepSlot?(grant: Grant): Slot | undefined;
   serves?(name: string): void;
@@ -142,6 +150,8 @@ export class Permit implements Caller {
   onLeave: (() => void) | undefined;
   innerCalls: InnerCalls | undefined;
   choice: Choice | undefined;
+  /** The attempt of a repeatable call that this call is, or is a part of. */
+  contender: Contender | undefined;
   /** Ends the call. Once that runs, it includes the policy's timeout. */
   signal: AbortSignal | undefined;
   private waitedSignals: Grant["waitedSignals"];
@@ -183,7 +193,14 @@ export class Permit implements Caller {
     private service: string,
     private enclosing: Permit | null | undefined,
     readonly waitMs = 0,
-  ) {}
+  ) {
+    if (enclosing?.contender?.standing === "open") this.contender = enclosing.contender;
+  }
+
+  /** The name under which the call counts. */
+  get name(): string {
+    return this.service;
+  }
 
   /** Creates a permit inside the guards that enclose the running code. */
   static here(agent: Agent, service: string, waitMs: number): Permit {
@@ -229,6 +246,24 @@ export class Permit implements Caller {
     } catch (error) {
       this.reject(called, error);
     }
+  }
+
+  /** Gets the right to make a second attempt, or ends. It is neither honoured nor favoured as part of a request. */
+  async acquireSpare(first: Permit): Promise<void> {
+    this.scope = Scope.here();
+    this.outer = this.nearestRelated();
+    this.waitedSignals = first.waitedSignals;
+    if (this.outer) this.findLenders(this.outer);
+    const grant = await this.agent.acquireSpare(this.service, this);
+    if (grant) this.accept(grant);
+    else this.report(CANCELLED);
+  }
+
+  /** Ends an attempt that has lost. No guard around it or inside it can report its grant as anything else. */
+  withdraw(): void {
+    if (this.hasEnded) return;
+    this.grant?.settle(undefined);
+    this.report(CANCELLED);
   }
 
   private joinRequest(): void {
@@ -330,6 +365,7 @@ export class Permit implements Caller {
    * success; otherwise this returns undefined. It is a timeout if a service that was much faster has fallen silent.
    */
   missedDeadline(): Outcome | undefined {
+    if (this.contender?.hasLost) return undefined;
     const success = this.grant?.ledger.history.lastSuccess;
     const waitedMs = performance.now() - this.began;
     if (waitedMs < Math.max(DEADLINE_MIN_MS, success?.tookMs ?? 0)) return undefined;
@@ -409,7 +445,14 @@ export class Permit implements Caller {
 
   private end(outcome: Outcome, call: Ended): void {
     if (this.hasEnded) return;
-    const { outer, grant: held } = this;
+    const { outer, contender, grant: held } = this;
+    if (contender?.hasLost) {
+      outcome = CANCELLED;
+      call = { outcome, tookMs: 0 };
+      this.pending = undefined;
+      this.choice?.recordLoss(contender.isOvertaken && contender.permit === this);
+    }
+    contender?.noteEnd(this, outcome);
     let grant = held;
     this.onLeave?.();
     this.endWatch(outcome);
@@ -443,7 +486,13 @@ export class Permit implements Caller {
 
   /** Tells the enclosing calls with a policy's fallback that this one has begun, or has not succeeded. */
   private tellFallbacks(outcome?: Outcome): void {
-    for (let outer = this.enclosing; outer; outer = outer.enclosing) outer.innerCalls?.note(this.service, outcome);
+    const { contender, service } = this;
+    for (let outer = this.enclosing; outer; outer = outer.enclosing) {
+      const calls = outer.innerCalls;
+      if (calls && contender && outer.contender !== contender)
+        contender.ifChosen(calls.note.bind(calls, service, outcome));
+      else calls?.note(service, outcome);
+    }
   }
 
   private endedNow(outcome: Outcome): Ended {
@@ -467,19 +516,25 @@ export class Permit implements Caller {
 
   /** Finds the nearest related permit, and takes what it holds unless a concurrent call has done so. */
   private borrow(): void {
-    for (let outer = this.enclosing; outer && !this.outer; outer = outer.enclosing) {
-      const isDeeper = isBelow(outer.service, this.service);
-      if (outer.hasEnded || outer.agent !== this.agent || !(isDeeper || isBelow(this.service, outer.service))) continue;
-      this.outer = outer;
-      this.waitedSignals = outer.waitedSignals;
-      if (outer.isLent) return;
-      if (outer.grant?.ledger.name === outer.service) outer.slot ??= this.agent.keepSlot?.(outer.grant);
-      this.borrows = outer.isLent = true;
-      this.hold(outer.grant, outer.pending, outer.sampled);
-      // An outcome counts for a service and its ancestors.
-      if (isDeeper) this.service = outer.service;
-      if (isDeeper) this.honour = outer.honour ??= new Honour();
+    const outer = (this.outer = this.nearestRelated());
+    if (!outer) return;
+    this.waitedSignals = outer.waitedSignals;
+    if (outer.isLent) return;
+    if (outer.grant?.ledger.name === outer.service) outer.slot ??= this.agent.keepSlot?.(outer.grant);
+    this.borrows = outer.isLent = true;
+    this.hold(outer.grant, outer.pending, outer.sampled);
+    if (!isBelow(outer.service, this.service)) return;
+    // An outcome counts for a service and its ancestors.
+    this.service = outer.service;
+    this.honour = outer.honour ??= new Honour();
+  }
+
+  private nearestRelated(): Permit | undefined {
+    for (let outer = this.enclosing; outer; outer = outer.enclosing) {
+      const isRelated = isBelow(outer.service, this.service) || isBelow(this.service, outer.service);
+      if (isRelated && !outer.hasEnded && outer.agent === this.agent) return outer;
     }
+    return undefined;
   }
 
   private findLenders({ slot, lenders }: Permit): void {
@@ -525,6 +580,8 @@ export class Permit implements Caller {
   private begin(grant: Grant, began: number): void {
     this.hold(grant, undefined, 0);
     this.tellFallbacks();
+    this.contender?.noteBegin(this);
+    if (this.contender?.isSecond && this.contender.isRelated(this)) grant.earnsRetry = false;
     this.began = began;
     this.isTimed = grant.isTimed;
     this.timeoutMs = grant.terms.timeoutMs;

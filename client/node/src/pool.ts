@@ -219,6 +219,15 @@ export class PoolUse {
     return this.applyRule({ ...usage, waiting, ownWaiting }, queued > 0) === "allow";
   }
 
+  /** Decides a second attempt, which neither passes a waiting call of its service nor waits for a connection. */
+  admitSpare(request: ScopeCalls | undefined): boolean {
+    const { waiting, permitWaiters, held, connections } = this.service;
+    if (waiting + permitWaiters > 0 || (connections.size > 0 && held >= connections.size)) return false;
+    if (this.isAmple) return true;
+    const usage = this.usage(request, 0);
+    return this.applyRule({ ...usage, total: usage.total + this.pool.permitWaiters }, true) === "allow";
+  }
+
   addPermitWaiters(change: 1 | -1): void {
     this.service.permitWaiters += change;
     this.pool.permitWaiters += change;

@@ -24,11 +24,11 @@ export function urlOf(input: Input): URL | undefined {
   }
 }
 
-/** Unlike `new Headers`, it neither validates the headers nor uses up an iterator. */
-export function acceptOf(headers: unknown): string | undefined {
+/** Reads a header by its lower-case name. Unlike `new Headers`, it neither validates the headers nor uses up an iterator. */
+export function headerOf(headers: unknown, name: string): string | undefined {
   const isList = Array.isArray(headers) || (hasMethod(headers, "get") && hasMethod(headers, Symbol.iterator));
   const pairs = isList ? [...(headers as Iterable<unknown>)] : Object.entries(headers ?? {});
-  const pair = pairs.find((each) => String(property(each, 0)).toLowerCase() === "accept");
+  const pair = pairs.find((each) => String(property(each, 0)).toLowerCase() === name);
   return pair === undefined ? undefined : String(property(pair, 1));
 }
 

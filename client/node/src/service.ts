@@ -1,10 +1,10 @@
 // Guards the calls to one service.
 
 import { performance } from "node:perf_hooks";
-import { Readable } from "node:stream";
 
 import { untilAborted } from "./abort";
 import { Choice } from "./choose/choice";
+import { discardBody } from "./discard";
 import { outcomeOfError, rejectionOf } from "./errors";
 import type { State } from "./events";
 import type { Answer, Key } from "./fallback";
@@ -23,14 +23,15 @@ import {
   SUCCESS,
   TIMEOUT,
 } from "./outcome";
-import { type Agent, announceRejection, Permit, PlainCall } from "./permit";
+import { type Agent, announceRejection, enclosingPermit, Permit, PlainCall } from "./permit";
+import { type Result, runRepeatable } from "./repeat/call";
+import type { Contender } from "./repeat/contender";
 import { rememberOutcome, type RetryOptions, retryPredicate } from "./retries";
-import { property } from "./shape";
 import { isJob } from "./wait-option";
 
 /** What a guarded function receives. */
 export interface Call {
-  /** Aborted at the policy's timeout, and with the caller's signal. */
+  /** Aborted at the policy's timeout, with the caller's signal, and when an attempt of a repeatable call loses. */
   readonly signal: AbortSignal;
   /** False while retries could overload the service. */
   readonly mayRetry: boolean;
@@ -46,6 +47,28 @@ export interface GuardOptions<F> {
    * value, which the client logs once a minute.
    */
   readonly classify?: (error: unknown) => Outcome | undefined;
+}
+
+export interface ChooseOptions<F> extends GuardOptions<F> {
+  /**
+   * States that the function may run twice, also at the same time. It then gets one more attempt on another instance, as
+   * soon as the first has failed or is late by the service's recent answers. That needs a closed breaker, room in the
+   * retry budget, and a free worker and permit. An ignored answer, a 429, `Retry-After` and a rejection are final.
+   *
+   * Only a success of the second attempt ends the first. If both fail, you get the result of the first, and the fallback
+   * runs once. The loser's signal is aborted. A result that you do not get is closed if it is a response, a stream or a
+   * disposable. Your `signal` covers both attempts, and the policy's timeout applies to each.
+   *
+   * A repeatable call inside another one runs once.
+   */
+  readonly repeatable?: boolean | undefined;
+}
+
+/** What a guard has made of an error. */
+interface Judgement<F> {
+  readonly outcome: Outcome;
+  /** Runs the fallback, or throws the error. */
+  readonly deliver: () => Promise<F>;
 }
 
 interface RunOptions<F> extends GuardOptions<F> {
@@ -101,8 +124,8 @@ export class Service {
 
   /**
    * Like `guard`, but passes `call` one of the instances. It prefers healthy ones, and those with fewer of this process's
-   * calls in flight. The call runs at most once, and is rejected only if the service or every instance rejects it. The
-   * list may change between calls. An empty one fails with a `TypeError`.
+   * calls in flight. The call runs at most once unless it is `repeatable`, and is rejected only if the service or every
+   * instance rejects it. The list may change between calls. An empty one fails with a `TypeError`.
    *
    * After a failure, the next choice of the code that awaited it and that of the process prefer another instance. A retry
    * library counts as that code if your attempt calls this before its first `await`.
@@ -110,7 +133,7 @@ export class Service {
   choose<T, F = never>(
     instances: readonly string[],
     call: (instance: string, call: Call) => T | PromiseLike<T>,
-    options?: GuardOptions<F>,
+    options?: ChooseOptions<F>,
   ): Promise<T | F> {
     return this.guardChosen(instances, false, call, options);
   }
@@ -122,7 +145,7 @@ export class Service {
   chooseInOrder<T, F = never>(
     instances: readonly string[],
     call: (instance: string, call: Call) => T | PromiseLike<T>,
-    options?: GuardOptions<F>,
+    options?: ChooseOptions<F>,
   ): Promise<T | F> {
     return this.guardChosen(instances, true, call, options);
   }
@@ -131,14 +154,65 @@ export class Service {
     instances: readonly string[],
     isOrdered: boolean,
     call: (instance: string, call: Call) => T | PromiseLike<T>,
-    options?: GuardOptions<F>,
+    options?: ChooseOptions<F>,
   ): Promise<T | F> {
     if (!Array.isArray(instances) || typeof instances[0] !== "string")
       return Promise.reject(new TypeError(`the instances of ${this.name} must be a non-empty array of strings`));
+    if (options?.repeatable === true && enclosingPermit()?.contender?.standing !== "open")
+      return this.guardRepeatable(
+        new Choice(this.agent.balancer(this.name), instances.slice(), isOrdered),
+        call,
+        options,
+      );
     const choice = new Choice(this.agent.balancer(this.name), instances, isOrdered);
     const result = this.guardWithPermit((running) => call(choice.begin(), running), options, undefined, choice);
     choice.releaseList();
     return result;
+  }
+
+  private async guardRepeatable<T, F>(
+    first: Choice,
+    call: (instance: string, call: Call) => T | PromiseLike<T>,
+    options: GuardOptions<F>,
+  ): Promise<T | F> {
+    const { signal } = options;
+    const permit = this.permit();
+    permit.choice = first;
+    try {
+      signal?.throwIfAborted();
+      const acquiring = permit.acquire(signal);
+      if (acquiring) await waitForPermit(permit, acquiring, signal);
+    } catch (error) {
+      return this.fail(permit, error, options);
+    }
+    return runRepeatable(this.agent, this.name, permit, signal, {
+      run: (contender) => {
+        const choice = contender.permit.choice ?? first;
+        return this.attempt(contender, (running) => call(choice.begin(), running), options);
+      },
+      findPlace: () => {
+        const choice = first.another();
+        return choice && { choice };
+      },
+    });
+  }
+
+  private async attempt<T, F>(
+    contender: Contender,
+    call: (call: Call) => T | PromiseLike<T>,
+    options: GuardOptions<F>,
+  ): Promise<Result<T | F>> {
+    const { permit, signal } = contender;
+    let work: Promise<T> | undefined;
+    try {
+      // A thenable, such as a query builder, may run again for each `then`.
+      const answer = await runLimited(permit, (running) => (work = Promise.resolve(call(running))), undefined, signal);
+      const outcome = outcomeOfValue(answer);
+      permit.report(outcome);
+      return { outcome, answer, isError: false, deliver: () => answer };
+    } catch (error) {
+      return { ...this.judge<F>(permit, error, contender.hasLost ? {} : options), answer: error, isError: true, work };
+    }
   }
 
   private guardWithPermit<T, F>(
@@ -246,7 +320,12 @@ export class Service {
     return answer ?? (fallback && { source: "fallback", value: await this.fallBack(error, fallback) });
   }
 
-  private async fail<F>(permit: Permit, error: unknown, options: RunOptions<F>): Promise<F> {
+  private fail<F>(permit: Permit, error: unknown, options: RunOptions<F>): Promise<F> {
+    return this.judge(permit, error, options).deliver();
+  }
+
+  /** Reports a call that has ended with an error. */
+  private judge<F>(permit: Permit, error: unknown, options: RunOptions<F>): Judgement<F> {
     const { classify, fallback, signal, [RECOVER]: recover } = options;
     const byDefault = outcomeOfError(error);
     // A rejection is not the application's to classify.
@@ -261,14 +340,17 @@ export class Service {
     const wasNotMade = outcome.result === "cancelled" && outcome !== CALLERS_ACT;
     if (!isRejection) rememberOutcome(error, hasFailed ? (deadline ? TIMEOUT : outcome) : CALLERS_ACT);
     const hidesFailure = outcome.result === "ignored" && !signal?.aborted && permit.innerCalls?.hasFailed;
-    try {
-      if (recover && (hasFailed || wasNotMade || hidesFailure)) return await recover(error);
-      if (!fallback || !(hasFailed || wasNotMade)) throw error;
-      return await this.fallBack(error, fallback);
-    } catch (thrown) {
-      if (isRejection) announceRejection();
-      throw thrown;
-    }
+    const deliver = async (): Promise<F> => {
+      try {
+        if (recover && (hasFailed || wasNotMade || hidesFailure)) return await recover(error);
+        if (!fallback || !(hasFailed || wasNotMade)) throw error;
+        return await this.fallBack(error, fallback);
+      } catch (thrown) {
+        if (isRejection) announceRejection();
+        throw thrown;
+      }
+    };
+    return { outcome: deadline ? TIMEOUT : outcome, deliver };
   }
 
   private classified(error: unknown, classify: (error: unknown) => unknown): Outcome | undefined {
@@ -297,14 +379,6 @@ export class Service {
 
 function isDrill(error: unknown): boolean {
   return rejectionOf(error)?.code === "drill";
-}
-
-/** Releases the connection of a response that the caller never gets. */
-function discardBody(response: unknown): void {
-  for (const body of [response, property(response, "body"), property(response, "data")]) {
-    if (body instanceof ReadableStream) body.cancel().catch(() => undefined);
-    else if (body instanceof Readable) body.on("error", () => undefined).destroy();
-  }
 }
 
 async function runLimited<T>(

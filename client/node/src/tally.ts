@@ -147,14 +147,14 @@ export class Tally implements Ledger {
     return isPermit && (!mayRetry || ["half_open", "ramping"].includes(this.decision?.rejection().state ?? ""));
   }
 
-  report(terms: Terms, outcome: Outcome, tookMs: number): Outcome {
+  report(terms: Terms, outcome: Outcome, tookMs: number, earnsRetry = true): Outcome {
     this.changing();
     if (terms.isPermit) this.hasEndedPermit = true;
     else this.inFlight--;
     const { result } = outcome;
     if (result === "success") this.unconfirmedFailures = 0;
     else if (result === "failure" || result === "timeout") this.unconfirmedFailures++;
-    if (result !== "cancelled") this.history.earnRetry();
+    if (result !== "cancelled" && earnsRetry) this.history.earnRetry();
     this.history.retries.recordCall(outcome, tookMs);
     if (result === "failure" || (terms.isPermit && result === "success")) this.history.streamsHangUntil = 0;
     if (result === "success" && tookMs) this.history.lastSuccess = { tookMs, ended: performance.now() };

@@ -129,6 +129,16 @@ class FakeAgent implements Agent {
     return breaker && breaker.threshold < Infinity ? GUARDED : FULL;
   }
 
+  isClosed(service: string): boolean {
+    return !this.rejecting(service);
+  }
+
+  acquireSpare(service: string, caller: Caller): Promise<Grant | undefined> {
+    return Promise.resolve(
+      this.isClosed(caller.choice?.target() ?? service) ? this.acquire(service, 0, caller) : undefined,
+    );
+  }
+
   acquire(called: string, _: number, { isHonoured, choice }: Caller): Grant {
     const service = choice?.target() ?? called;
     const open = this.rejecting(service);
@@ -168,11 +178,11 @@ class FakeBreaker implements Ledger {
     this.policy = new PolicyFallback(name, agent.log);
   }
 
-  report(_: Terms, outcome: Outcome, tookMs: number): Outcome {
+  report(_: Terms, outcome: Outcome, tookMs: number, earnsRetry = true): Outcome {
     const { result } = outcome;
     if (result !== "cancelled") {
       this.outcomes.push(outcome);
-      this.history.earnRetry();
+      if (earnsRetry) this.history.earnRetry();
       this.history.retries.recordCall(outcome, tookMs);
     }
     if (result === "success") {

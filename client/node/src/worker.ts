@@ -101,6 +101,14 @@ export class Worker {
     return this.isHeld;
   }
 
+  /** Returns whether a second attempt gets room at once. */
+  takeSpare(caller: Caller): boolean {
+    this.beginAdmission(caller);
+    this.endAdmission(caller, this.use.admitSpare(this.request));
+    this.use.pool.wake();
+    return this.isHeld;
+  }
+
   /** Takes a worker even if it is reserved. */
   takeRegardless(caller: Caller): void {
     this.beginAdmission(caller);

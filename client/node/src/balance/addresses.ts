@@ -25,6 +25,19 @@ export function beginAt(balancer: Balancer, offered: readonly string[], address:
   return choice;
 }
 
+/** Returns the addresses that may take a second attempt. */
+export function alternativesAmong(
+  balancer: Balancer,
+  addresses: readonly string[],
+  tried: string | undefined,
+): string[] {
+  const offer = new Offer(balancer, addresses, performance.now());
+  return addresses.filter((address, index) => {
+    const { value, isFailing } = offer.weight(index);
+    return address !== tried && value > 0 && !isFailing;
+  });
+}
+
 export function standingOf(
   balancer: Balancer,
   offered: readonly string[],

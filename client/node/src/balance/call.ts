@@ -5,8 +5,9 @@ import type { SecureContextOptions } from "node:tls";
 import { Balancer } from "../choose/balancer";
 import { CANCELLED, type Outcome, outcomeOfStatus } from "../outcome";
 import { type Agent, enclosingPermit, type Permit } from "../permit";
-import { beginAt } from "./addresses";
+import { alternativesAmong, beginAt } from "./addresses";
 import type { HttpConnection } from "./connection";
+import type { Dialer, DialingCall } from "./dialer";
 
 /** What the calls of one guarded fetch share. */
 export interface Adapter {
@@ -21,7 +22,13 @@ const UNSEEN = "only guards requests whose connection it cannot see, as with a p
 
 const byPermit = new WeakMap<Permit, BalancedCall>();
 
-export class BalancedCall {
+export class BalancedCall implements DialingCall {
+  /** That of the current request, unless another dispatcher has it. */
+  dialer: Dialer | undefined;
+  /** Whether the current response has arrived in full. */
+  isReceived = false;
+  /** Where the current request was sent, or else where it first tried to connect. */
+  private address: string | undefined;
   private origin: string;
   private connection: HttpConnection | undefined;
   /** That of the current request, or zero. */
@@ -32,6 +39,8 @@ export class BalancedCall {
     private readonly permit: Permit,
     private readonly service: string,
     private readonly firstOrigin: string,
+    /** The first attempt, if this is the second. */
+    private readonly first?: BalancedCall,
   ) {
     this.origin = firstOrigin;
     byPermit.set(permit, this);
@@ -56,6 +65,41 @@ export class BalancedCall {
     return this.hasInstances ? shared : new Balancer(this.service, shared.endpoints);
   }
 
+  get isSecond(): boolean {
+    return this.first !== undefined;
+  }
+
+  /** Whether a second attempt has an address to go to. With a single one, it takes another connection. */
+  hasAlternative(): boolean {
+    const offered = this.dialer?.offered ?? [];
+    return offered.length <= 1 || alternativesAmong(this.balancer(), offered, this.address).length > 0;
+  }
+
+  /** Begins the second attempt. */
+  another(permit: Permit): BalancedCall {
+    return new BalancedCall(this.adapter, permit, this.service, this.firstOrigin, this);
+  }
+
+  accepts(connection: HttpConnection): boolean {
+    const { first } = this;
+    const { pooled } = connection;
+    if (!first || !pooled) return true;
+    if (connection === first.connection) return false;
+    return (
+      pooled.dialer.offered.length <= 1 ||
+      alternativesAmong(this.balancer(), [pooled.address], first.address).length > 0
+    );
+  }
+
+  narrow(addresses: string[]): string[] {
+    const others = this.first && alternativesAmong(this.balancer(), addresses, this.first.address);
+    return others?.length ? others : addresses;
+  }
+
+  dialing(address: string): void {
+    this.address ??= address;
+  }
+
   /** Returns whether a new request is this call's. The application's `fetch` may make others, as for a token. */
   claim(origin: string): boolean {
     const isRedirected = this.status >= 300 && this.status < 400;
@@ -64,7 +108,8 @@ export class BalancedCall {
     this.endChoice(isAnswered ? outcomeOfStatus(this.status) : CANCELLED);
     this.origin = origin;
     this.status = 0;
-    this.connection = undefined;
+    this.isReceived = false;
+    this.connection = this.address = undefined;
     return true;
   }
 
@@ -73,6 +118,7 @@ export class BalancedCall {
     connection.user ??= this.user;
     const { adapter, permit } = this;
     const { pooled } = connection;
+    this.address = pooled?.address;
     if (!pooled) {
       adapter.warnOnce(connection.isMultiplexed ? CANNOT_RETIRE : ONLY_RETIRES);
     } else if (pooled.dialer.offered.length > 1 && this.hasInstances && !permit.hasEnded) {
@@ -91,9 +137,9 @@ export class BalancedCall {
 
   end({ result }: Outcome): void {
     if (result === "success" && !this.connection) this.adapter.warnOnce(UNSEEN);
+    const hasHung = result === "timeout" || (result !== "success" && this.permit.contender?.isOvertaken);
     // With HTTP/1.1, undici closes the connection of an aborted request.
-    if (result === "timeout" && this.connection?.isMultiplexed && this.connection.pooled)
-      this.connection.retireWithinBudget();
+    if (hasHung && this.connection?.isMultiplexed && this.connection.pooled) this.connection.retireWithinBudget();
   }
 
   /** Ends a request that another one follows. The permit reports the last. */

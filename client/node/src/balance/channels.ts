@@ -71,6 +71,8 @@ function onResponse(message: unknown): void {
 
 function onEnd(message: unknown): void {
   const { request } = message as Message;
+  const call = calls.get(request);
+  if (call) call.isReceived = true;
   // An upgraded connection belongs to the application.
   if (!text(request, "upgrade")) connections.get(request)?.endRequest();
 }

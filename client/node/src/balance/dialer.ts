@@ -13,6 +13,15 @@ import type { Connector, Target } from "./undici";
 /** The addresses of a name, by their instance names. */
 type Answer = ReadonlyMap<string, dns.LookupAddress>;
 
+/** The call that needs a connection. */
+export interface DialingCall {
+  /** Is called only if there is a choice. */
+  balancer(): Balancer;
+  /** Returns the addresses that suit it, or all if none does. */
+  narrow(addresses: string[]): string[];
+  dialing(address: string): void;
+}
+
 export class Dialer {
   /** The addresses of the latest answer that have the family in use. */
   offered: readonly string[] = [];
@@ -20,14 +29,15 @@ export class Dialer {
 
   constructor(private readonly connector: Connector) {}
 
-  /** `balancer` is called only if there is a choice. */
-  async dial(target: Target, balancer: () => Balancer): Promise<Connected> {
+  async dial(target: Target, call: DialingCall): Promise<Connected> {
+    const balancer = call.balancer.bind(call);
     const answer = await resolve(target);
     const [preferred, others] = this.split(answer);
     const choices = Math.max(preferred.length, others.length);
     if (choices > 1) await balancer().feed?.request(choices);
     const busy: Instance[] = [];
-    const race = new Race(this.order(preferred, others, balancer), (address, callback) => {
+    const race = new Race(this.order(call.narrow(preferred), others, balancer), (address, callback) => {
+      call.dialing(address);
       if (choices > 1) busy.push(occupy(balancer(), address));
       return this.connector({ ...target, hostname: answer.get(address)?.address ?? target.hostname }, callback);
     });

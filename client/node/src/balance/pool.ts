@@ -43,8 +43,10 @@ export class OriginPool {
   }
 
   dispatch(call: BalancedCall, options: DispatchOptions, handler: object): void {
+    call.dialer = this.dialer;
     let member = this.findFree(call);
-    if (!member && this.opening) {
+    // The connection that is opening may be the one for which the first attempt waits.
+    if (!member && this.opening && !call.isSecond) {
       // Tracers read the caller's context when undici creates the request.
       this.opening.waiting.push(AsyncResource.bind(this.dispatch.bind(this, call, options, handler)));
       return;
@@ -58,7 +60,7 @@ export class OriginPool {
   private findFree(call: BalancedCall): Member | undefined {
     for (const member of this.members) {
       const { isBusy, connection } = member;
-      if (isBusy || !(connection instanceof HttpConnection)) continue;
+      if (isBusy || !(connection instanceof HttpConnection) || !call.accepts(connection)) continue;
       this.review(connection, call);
       if (this.members.has(member)) return member;
     }
@@ -92,7 +94,7 @@ export class OriginPool {
     });
     clearTimeout(this.idleTimer);
     this.members.add(member);
-    if (this.mayMultiplex)
+    if (this.mayMultiplex && !this.opening)
       this.opening = { member, waiting: [], timer: setTimeout(this.stopSharing.bind(this, member), SHARING_WAIT_MS) };
     return member;
   }
@@ -100,27 +102,25 @@ export class OriginPool {
   private connect(member: Member, target: Target, callback: OnConnect): void {
     const { dialer } = this;
     member.connection = "dialing";
-    dialer
-      .dial(target, () => member.latestCall.balancer())
-      .then(
-        ({ address, socket }) => {
-          const connection = (member.connection = HttpConnection.of(socket));
-          connection.user = member.latestCall.user;
-          connection.pooled = {
-            address,
-            dialer,
-            close: () => {
-              if (member.connection === connection) this.remove(member);
-            },
-          };
-          this.mayMultiplex = connection.isMultiplexed;
-          callback(null, socket);
-          if (!connection.isMultiplexed) this.endOpening(member);
-        },
-        (error: unknown) => {
-          callback(error as Error);
-        },
-      );
+    dialer.dial(target, member.latestCall).then(
+      ({ address, socket }) => {
+        const connection = (member.connection = HttpConnection.of(socket));
+        connection.user = member.latestCall.user;
+        connection.pooled = {
+          address,
+          dialer,
+          close: () => {
+            if (member.connection === connection) this.remove(member);
+          },
+        };
+        this.mayMultiplex = connection.isMultiplexed;
+        callback(null, socket);
+        if (!connection.isMultiplexed) this.endOpening(member);
+      },
+      (error: unknown) => {
+        callback(error as Error);
+      },
+    );
   }
 
   private stopSharing(member: Member): void {

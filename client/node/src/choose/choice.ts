@@ -23,6 +23,8 @@ export class Choice {
   private rejecting: Set<string> | undefined;
   private picked: Picked | undefined;
   private call: InstanceCall | undefined;
+  /** The instance of the first attempt, if this is the second. */
+  private tried: Instance | undefined;
   private alternative: Instance | undefined;
   /** The end of its latency, once it is no longer in flight. */
   private restedAt: number | undefined;
@@ -41,6 +43,15 @@ export class Choice {
   /** Lets the caller change its list, although the function may start later. */
   releaseList(): void {
     if (!this.call && !this.hasEnded) this.entries = [...this.entries];
+  }
+
+  /** Returns the choice of a second attempt, if another instance is usable. */
+  another(): Choice | undefined {
+    const other = new Choice(this.balancer, this.entries, this.isOrdered, this.caller);
+    other.guard = this.guard;
+    other.tried = this.call?.instance;
+    other.picked = other.pick(performance.now());
+    return other.picked && other;
   }
 
   /** Returns a promise if the call must await the weights before it picks. */
@@ -94,7 +105,7 @@ export class Choice {
     const now = performance.now();
     const { entry, instance } = first.endpoint || now - first.at < FRESH_MS ? first : (this.pick(now, true) ?? first);
     this.start(instance, now);
-    if (first.endpoint) balancer.endpoints.noteEndpointCall?.(balancer.service);
+    if (first.endpoint && !this.tried) balancer.endpoints.noteEndpointCall?.(balancer.service);
     return entry;
   }
 
@@ -139,6 +150,15 @@ export class Choice {
     return isFailure(outcome) && this.alternative?.hasJustFailed(now) === false;
   }
 
+  /** Records that the call's other attempt has ended this one. */
+  recordLoss(isOvertaken: boolean): void {
+    if (!this.call || this.isRecorded) return;
+    const now = performance.now();
+    this.isRecorded = true;
+    if (isOvertaken) this.call.instance.record(true, now);
+    this.balancer.reports?.reportLoss(this.call, isOvertaken, now);
+  }
+
   end(): void {
     this.hasEnded = true;
     if (this.call && this.restedAt === undefined) this.call.instance.inFlight--;
@@ -177,6 +197,11 @@ export class Choice {
   private pick(now: number, hasPermit = false): Picked | undefined {
     const { balancer, caller } = this;
     const offer = new Offer(balancer, this.entries, now, this.rejecting, hasPermit);
+    if (this.tried) {
+      const others = offer.alternativesTo(this.tried);
+      const other = this.isOrdered ? pickInOrder(others) : pickAny(others, false);
+      return other === undefined ? undefined : offer.at(other);
+    }
     if (!this.isOrdered) this.failedForProcess = balancer.lastFailure.take(now) ?? this.failedForProcess;
     // Avoiding a failed instance would overload the healthy ones too.
     const isSpread = !this.isOrdered && Math.random() < (balancer.feed?.weights?.spread ?? 0);

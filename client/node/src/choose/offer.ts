@@ -46,6 +46,15 @@ export class Offer implements Candidates {
       this.excluded = new Set(this.excluded).add(failed.name);
   }
 
+  /** Returns the candidates for a second attempt, which are neither failing nor the first one's instance. */
+  alternativesTo(first: Instance): Candidates {
+    const weight = (index: number): Weight => {
+      const own = this.weight(index);
+      return own.isFailing || this.instance(index).name === first.name ? REJECTING : own;
+    };
+    return { size: this.size, weight, inFlight: this.inFlight.bind(this) };
+  }
+
   findOther({ name }: Instance, matches: (other: Instance) => boolean): Instance | undefined {
     for (let index = 0; index < this.size; index++) {
       const other = this.instance(index);

@@ -2,7 +2,7 @@
 
 import { performance } from "node:perf_hooks";
 
-import { type Outcome, SUCCESS, withStatusKind } from "../outcome";
+import { CANCELLED, type Outcome, SUCCESS, withStatusKind } from "../outcome";
 import { outcomeFields } from "../protocol";
 import { setTimeout } from "../timers";
 import type { ChoiceChannel, WeightFeed } from "./feed";
@@ -56,6 +56,13 @@ export class InstanceReports {
     this.channel.noteChange(this.service);
   }
 
+  /** Ends a cancelled attempt. One that a later attempt has overtaken counts as overdue. */
+  reportLoss(call: InstanceCall, isOvertaken: boolean, now: number): void {
+    this.unwatch(call);
+    if (isOvertaken && call.overdueIn !== this.channel.choiceSession) this.reportOverdue(call);
+    if (call.overdueIn === this.channel.choiceSession) this.report(call, CANCELLED, now);
+  }
+
   appendSuccesses(): void {
     for (const [name, { calls, longestMs }] of this.successes) this.append(name, calls, false, SUCCESS, longestMs);
     this.successes.clear();
@@ -75,11 +82,15 @@ export class InstanceReports {
     for (const call of this.watched) {
       if (now - call.began < this.slowMs) break;
       this.watched.delete(call);
-      call.overdueIn = this.channel.appendChoice(`overdue\t${this.service}\t${call.instance.name}\t1\n`);
-      this.channel.noteChange(this.service);
+      this.reportOverdue(call);
     }
     this.timer = undefined;
     this.scheduleCheck();
+  }
+
+  private reportOverdue(call: InstanceCall): void {
+    call.overdueIn = this.channel.appendChoice(`overdue\t${this.service}\t${call.instance.name}\t1\n`);
+    this.channel.noteChange(this.service);
   }
 
   private append(name: string, calls: number, wasOverdue: boolean, outcome: Outcome, tookMs: number): void {
