@@ -32,6 +32,9 @@ interface Agent {
     waiter.result.complete(service.choice == null ? request.apply(service) : ChoiceAdmission.acquire(service, request));
   }
 
+  /** Makes one attempt for a chosen call that neither waits nor passes waiting calls. The result is null if it is refused. */
+  CompletableFuture<Grant> admitAtOnce(Waiter waiter);
+
   Balancer balancer(Service service);
 
   /** Keeps the weights subscribed for a list of this length. The result completes once they have arrived, or will not. */
@@ -57,6 +60,12 @@ interface Agent {
   /** Never waits. It requests a state that it does not know. */
   State knownState(Service service);
 
+  /** Without an agent and a local breaker, a service counts as closed. */
+  default boolean isClosed(Service service) {
+    State state = knownState(service);
+    return state == State.CLOSED || state == State.UNKNOWN && !isAvailable();
+  }
+
   Map<String, State> states();
 
   default PolicyKind policyKind(Service service) {
@@ -81,6 +90,8 @@ interface Agent {
 
   /** Takes a retry that the service has earned, if the agent says that its breaker is closed. */
   boolean spendEarnedRetry(Service service);
+
+  RetryBudget retryBudget(Service service);
 
   RetryWatches retryWatches();
 

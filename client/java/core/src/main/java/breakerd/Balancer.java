@@ -12,6 +12,9 @@ final class Balancer {
   final LastFailure ofProcess = new LastFailure();
   final ThreadLocal<LastFailure> ofThread = ThreadLocal.withInitial(LastFailure::new);
 
+  /** Null until the first repeatable call. */
+  private Lateness lateness;
+
   /** The instance that the next choice leaves out, because that may be a retry. */
   static final class LastFailure {
     private static final long VALID_NANOS = TimeUnit.SECONDS.toNanos(30);
@@ -35,6 +38,11 @@ final class Balancer {
     feed = new WeightFeed(service, outbox);
     instances = new InstanceTable(service, System.nanoTime());
     reports = new InstanceReports(service, outbox, feed, this);
+  }
+
+  synchronized Lateness lateness() {
+    lateness = lateness == null ? new Lateness() : lateness;
+    return lateness;
   }
 
   synchronized void receive(Line line) {

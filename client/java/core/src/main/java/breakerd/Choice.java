@@ -19,11 +19,17 @@ final class Choice {
   /** These rejections name the endpoint, but its siblings share the pool. */
   private static final Set<String> POOL_CODES = Set.of("pool_full", "calls_overdue");
 
+  /** Null unless the call is repeatable. */
+  CallAttempt attempt;
+
   private final Service service;
   private final Balancer balancer;
   private final Balancer.LastFailure ofCaller;
   private final boolean isOrdered;
   private final int offered;
+
+  /** For a second attempt, the first one's instance. Otherwise it is null. */
+  private final Instance ofFirst;
 
   private List<String> entries;
   private Set<String> rejecting = Set.of();
@@ -39,8 +45,10 @@ final class Choice {
   /** When a stream began to respond, or zero. */
   private long responded;
 
+  /** Null until the first outcome. */
+  private Outcome recorded;
+
   private boolean isInFlight;
-  private boolean isRecorded;
   private boolean hasEnded;
 
   Choice(Service service, List<String> instances, boolean isOrdered) {
@@ -55,6 +63,33 @@ final class Choice {
     this.isOrdered = isOrdered;
     balancer = service.agent.balancer(service);
     ofCaller = balancer.ofThread.get();
+    ofFirst = null;
+  }
+
+  private Choice(Choice first) {
+    entries = first.entries;
+    offered = first.offered;
+    service = first.service;
+    isOrdered = first.isOrdered;
+    balancer = first.balancer;
+    ofCaller = first.ofCaller;
+    rejecting = new HashSet<>(first.rejecting);
+    ofFirst = first.call.instance;
+  }
+
+  /** Returns the choice of a second attempt. It is null without another healthy instance, or if those may be full. */
+  Choice elsewhere() {
+    synchronized (balancer) {
+      long now = System.nanoTime();
+      Choice second = new Choice(this);
+      second.pick = offer(now).isSpread() ? null : second.pickNext(now, false);
+      return second.pick == null ? null : second;
+    }
+  }
+
+  /** Keeps the list for a second attempt, before the call starts. */
+  void copyList() {
+    entries = entries instanceof CopyOnWriteArrayList ? entries : new ArrayList<>(entries);
   }
 
   /** Lets the caller change its list, although the function may start later. */
@@ -175,14 +210,34 @@ final class Choice {
   /** Records the call's first outcome. Returns whether this is a failure that the local breaker must not count. */
   boolean record(Outcome outcome) {
     synchronized (balancer) {
-      if (call != null && !isRecorded) {
-        isRecorded = true;
+      if (call != null && recorded == null) {
+        recorded = outcome;
         balancer.reports.unwatch(call);
         if (outcome.result() != Outcome.Result.CANCELLED && outcome.result() != Outcome.Result.ABANDONED) {
           count(outcome, System.nanoTime());
         }
       }
       return outcome.isFailure() && alternative != null && !alternative.hasJustFailed(System.nanoTime());
+    }
+  }
+
+  /** Records that the other attempt has ended the call. Only being overtaken counts against the instance. */
+  void recordLoss(boolean wasOvertaken) {
+    synchronized (balancer) {
+      if (recorded == null) {
+        long now = System.nanoTime();
+        record(Outcome.CANCELLED);
+        balancer.reports.reportLoss(call, wasOvertaken, now);
+        if (wasOvertaken && balancer.feed.copy() == null) {
+          call.instance.record(true, now);
+        }
+      }
+    }
+  }
+
+  Outcome recorded() {
+    synchronized (balancer) {
+      return recorded == null ? Outcome.CANCELLED : recorded;
     }
   }
 
@@ -213,7 +268,9 @@ final class Choice {
     if (hasPermit) {
       offer.excludeGuarded();
     }
-    if (!isOrdered) {
+    if (ofFirst != null) {
+      offer.keepHealthyOtherThan(ofFirst);
+    } else if (!isOrdered) {
       failedForCaller = ofCaller.take(now, failedForCaller);
       failedForProcess = balancer.ofProcess.take(now, failedForProcess);
       offer.avoid(failedForCaller);

@@ -82,6 +82,12 @@ final class Classifier {
     return causes(error).anyMatch(Classifier::isDroppedStream);
   }
 
+  /** Returns whether the exception shows that its thread was interrupted, or its request cancelled. */
+  static boolean isInterrupt(Throwable error) {
+    return ofException(error, 0).result() != Result.TIMEOUT
+        && causes(error).anyMatch(cause -> cause instanceof InterruptedException || isInterruption(cause));
+  }
+
   private static boolean isDroppedStream(Throwable cause) {
     return cause instanceof IOException && DROPPED_STREAM.matcher(String.valueOf(cause.getMessage())).find();
   }
@@ -271,6 +277,11 @@ final class Classifier {
       return Optional.of(Outcome.ofStatus(code, name -> header(carrier, name)));
     }
     return Optional.empty();
+  }
+
+  /** Returns whether a response or an exception has that header, whatever its status and value. */
+  static boolean hasRetryAfter(Object carrier) {
+    return header(carrier, "Retry-After") != null;
   }
 
   private static String header(Object carrier, String name) {

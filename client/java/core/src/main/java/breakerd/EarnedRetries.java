@@ -37,4 +37,9 @@ final class EarnedRetries {
     balance -= isAllowed ? RETRY_COST : 0;
     return isAllowed;
   }
+
+  /** Returns a retry that was not made. */
+  void refund() {
+    balance = Math.min(balance + RETRY_COST, BALANCE_MAX);
+  }
 }

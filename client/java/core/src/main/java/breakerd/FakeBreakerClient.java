@@ -6,6 +6,7 @@ import java.time.Duration;
 import java.util.List;
 import java.util.Map;
 import java.util.TreeMap;
+import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.CopyOnWriteArrayList;
 import java.util.concurrent.TimeUnit;
@@ -135,6 +136,12 @@ public final class FakeBreakerClient extends BreakerClient {
     }
 
     @Override
+    public CompletableFuture<Grant> admitAtOnce(Waiter waiter) {
+      Service target = waiter.service.choice.target(waiter.service);
+      return CompletableFuture.completedFuture(stateOf(target.name) == State.OPEN ? null : acquire(target, 0, null, null, null));
+    }
+
+    @Override
     public Balancer balancer(Service service) {
       return breaker(service.name).balancer;
     }
@@ -179,6 +186,11 @@ public final class FakeBreakerClient extends BreakerClient {
     @Override
     public boolean spendEarnedRetry(Service service) {
       return stateOf(service.name) == State.CLOSED && retryWatches.watch(service.name).spend(true);
+    }
+
+    @Override
+    public RetryBudget retryBudget(Service service) {
+      return breaker(service.name).budget;
     }
 
     @Override

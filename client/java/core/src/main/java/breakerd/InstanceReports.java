@@ -74,6 +74,26 @@ final class InstanceReports {
       appendSuccesses();
       append(instance, 1, wasOverdue, outcome, tookNanos);
     }
+    enlist();
+  }
+
+  /** Ends a cancelled attempt if it is overdue, as an overtaken one always is. */
+  void reportLoss(Call call, boolean wasOvertaken, long now) {
+    if (wasOvertaken && call.overdueIn != outbox.choiceSession) {
+      reportOverdue(call);
+    }
+    if (call.overdueIn == outbox.choiceSession) {
+      report(call, Outcome.CANCELLED, now);
+    }
+  }
+
+  void reportSecondAttempt(boolean isLate, boolean isSaved) {
+    if (outbox.appendSecondAttempt(Protocol.line("repeated", service, isLate ? "late" : "failed", isSaved ? 1 : 0))) {
+      enlist();
+    }
+  }
+
+  private void enlist() {
     if (!isListed) {
       isListed = true;
       outbox.enlist(this::drain);
@@ -100,12 +120,16 @@ final class InstanceReports {
         if (now - call.began < slowNanos()) {
           break;
         }
-        call.overdueIn = outbox.appendChoice(Protocol.line("overdue", service, call.instance.name, 1));
-        outbox.sendNow();
+        reportOverdue(call);
       }
       isCheckScheduled = false;
       scheduleCheck();
     }
+  }
+
+  private void reportOverdue(Call call) {
+    call.overdueIn = outbox.appendChoice(Protocol.line("overdue", service, call.instance.name, 1));
+    outbox.sendNow();
   }
 
   private String drain() {

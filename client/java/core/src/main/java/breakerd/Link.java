@@ -114,6 +114,16 @@ final class Link implements Agent, Connection.Listener {
     queues.admit(waiter);
   }
 
+  @Override
+  public CompletableFuture<Grant> admitAtOnce(Waiter waiter) {
+    Service service = waiter.service;
+    waiter.pool = tallies.pool(service.isAsynchronous);
+    if (queues.hasCallsTo(service.name) || waiter.pool.hasWaitingCalls(queues.shareOf(waiter))) {
+      return CompletableFuture.completedFuture(null);
+    }
+    return attempt(waiter).thenApply(attempt -> attempt instanceof Allowed allowed ? allowed.grant() : null);
+  }
+
   private CompletableFuture<Attempt> attempt(Waiter waiter) {
     Service service = waiter.service;
     return service.choice == null ? attempt(waiter, service)
@@ -151,6 +161,9 @@ final class Link implements Agent, Connection.Listener {
     } else if (decision != null && decision.allowsAll() && !use.tally.claimConfirmation(false)) {
       Grant grant = use.tally.allowByCopy(decision, use.isTight(), loan);
       return CompletableFuture.completedFuture(new Allowed(grant, false));
+    } else if (target.isSecondAttempt() && isAvailable() && revision < Protocol.WAIT_REVISION) {
+      RejectedException cause = use.tally.reject("unconfirmed", "this agent would count a refusal as a rejection");
+      return CompletableFuture.completedFuture(new Refused(cause, Source.CLIENT));
     }
     Question question =
         ask(use.tally, Protocol.acquire(use.tally.name(), 0, waiter.waitMicros(), false, ticketOf(loan), progressOf(target)));
@@ -600,6 +613,11 @@ final class Link implements Agent, Connection.Listener {
     Decision decision = tallies.of(service).decision;
     return isAvailable() && decision != null && decision.state() == State.CLOSED && decision.terms().share() > 0
         && retryWatches.watch(service.name).spend(decision.terms().mayRetry());
+  }
+
+  @Override
+  public RetryBudget retryBudget(Service service) {
+    return tallies.of(service).budget;
   }
 
   @Override

@@ -15,10 +15,11 @@ final class Offer implements Picker.Candidates {
   private final WeightFeed.Copy copy;
 
   /** Whether the call ignores weights and recent failures, because the healthy instances are full. */
-  private final boolean isSpread;
+  private boolean isSpread;
 
   private Set<String> excluded;
   private boolean excludesGuarded;
+  private boolean excludesFailing;
 
   record Pick(String entry, Instance instance, boolean isGuarded, long time) {}
 
@@ -30,6 +31,18 @@ final class Offer implements Picker.Candidates {
     this.now = now;
     copy = balancer.feed.copy();
     isSpread = copy != null && Picker.happens(copy.spread());
+  }
+
+  boolean isSpread() {
+    return isSpread;
+  }
+
+  /** Leaves only the instances that may take a second attempt, which is never spread. */
+  void keepHealthyOtherThan(Instance first) {
+    isSpread = false;
+    excludesFailing = true;
+    excluded = new HashSet<>(excluded);
+    excluded.add(first.name);
   }
 
   void excludeGuarded() {
@@ -101,7 +114,8 @@ final class Offer implements Picker.Candidates {
 
   private Weight weightOf(Instance instance) {
     Weight weight = copy == null ? ownWeightOf(instance) : copy.weights().getOrDefault(instance.name, Weight.FULL);
-    return excluded.contains(instance.name) || excludesGuarded && isGuarded(instance, weight) ? Weight.REJECTING : weight;
+    boolean isExcluded = excluded.contains(instance.name) || excludesFailing && weight.isFailing();
+    return isExcluded || excludesGuarded && isGuarded(instance, weight) ? Weight.REJECTING : weight;
   }
 
   private Weight ownWeightOf(Instance instance) {

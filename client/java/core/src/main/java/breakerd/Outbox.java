@@ -27,6 +27,7 @@ final class Outbox {
   private StringBuilder questions = new StringBuilder();
   private StringBuilder holds = new StringBuilder();
   private boolean agentHoldsSlots;
+  private boolean agentCountsSecondAttempts;
   private long lost;
   private long began;
   private boolean isUrgent;
@@ -84,6 +85,11 @@ final class Outbox {
     return choiceSession;
   }
 
+  /** Returns false if the line is dropped. */
+  synchronized boolean appendSecondAttempt(String line) {
+    return agentCountsSecondAttempts && appendChoice(line) != 0;
+  }
+
   synchronized void subscribeToWeights(String line) {
     if (choiceSession != 0) {
       choices.add(line);
@@ -131,6 +137,7 @@ final class Outbox {
 
   synchronized void noteHeartbeat(long revision) {
     agentHoldsSlots = revision >= Protocol.HOLD_REVISION;
+    agentCountsSecondAttempts = revision >= Protocol.REPEAT_REVISION;
     choiceSession = revision >= Protocol.CHOICE_REVISION ? connections : 0;
   }
 

@@ -38,8 +38,11 @@ public final class Permit {
   /** Null outside of a {@link RequestScope}. */
   final RequestHistory request;
 
-  /** Null unless the service has {@link Retries}. */
-  private final WatchedCall watchedCall;
+  /** Null unless the service has {@link Retries} or repeatable calls. */
+  final WatchedCall watchedCall;
+
+  /** The attempt of a repeatable call that this permit allows, or inside which it was acquired. Otherwise it is null. */
+  final CallAttempt attempt;
 
   private Service service;
 
@@ -99,6 +102,7 @@ public final class Permit {
     this.observer = observer;
     request = RequestScope.current(enclosing);
     watchedCall = null;
+    attempt = attemptAround(enclosing);
     hasEnded = true;
   }
 
@@ -108,14 +112,23 @@ public final class Permit {
     enclosing = EnclosingGuards.innermost();
     observer = enclosing == null ? null : enclosing.observer;
     request = RequestScope.current(enclosing);
-    final boolean mayBeHonoured = borrow();
-    if (request != null && this.service.continued == null && service.usesBreaker() && request.countCall(service)) {
+    attempt = service.choice != null && service.choice.attempt != null ? service.choice.attempt : attemptAround(enclosing);
+    // Neither an outer permit nor its request takes a second attempt past a limit.
+    final boolean isSecond = service.isSecondAttempt();
+    final boolean mayBeHonoured = borrow() && !isSecond;
+    if (request != null && !isSecond && this.service.continued == null && service.usesBreaker() && request.countCall(service)) {
       this.service = this.service.continuing(request);
     }
     watchedCall = service.agent.retryWatches().begin(service, outer == null ? null : outer.watchedCall);
     if (borrows) {
       useBorrowed(mayBeHonoured);
     }
+  }
+
+  /** A loser's function may still start guards. Other work that outlives an attempt does not belong to it. */
+  private static CallAttempt attemptAround(Permit enclosing) {
+    CallAttempt around = enclosing == null ? null : enclosing.attempt;
+    return around != null && (around.outcome() == null || around.hasLost() && enclosing.isOwnAttempt()) ? around : null;
   }
 
   /** Keeps the lender's grant if it covers this call, and otherwise settles it. */
@@ -189,6 +202,29 @@ public final class Permit {
             permit.report(Outcome.CANCELLED);
           }
         }).thenApply(permit::adopt);
+  }
+
+  /** Requests an ordinary permit without waiting. The result is null after a refusal, which nobody sees or counts. */
+  static CompletableFuture<Permit> acquireAtOnce(Service service, boolean isBlocking) {
+    Permit permit = new Permit(service);
+    CompletionStage<Grant> granted = permit.grant != null ? CompletableFuture.completedFuture(null)
+        : Futures.start(() -> service.agent.admitAtOnce(new Waiter(permit.service, permit, permit.enclosingCall(), isBlocking)));
+    return granted.toCompletableFuture().handle((grant, error) -> {
+      if (grant != null) {
+        permit.adopt(grant);
+      }
+      if (permit.grant != null && permit.isOrdinary()) {
+        return permit;
+      }
+      permit.report(Outcome.CANCELLED);
+      return null;
+    });
+  }
+
+  /** Returns false for a probe, and for a call that was saved from a rejection. It is valid when the call begins. */
+  boolean isOrdinary() {
+    // While failures are tolerated, the permits of a closed breaker have the terms of a probe.
+    return !terms.isWaived() && (!terms.isProbe() || service.agent.isClosed(service));
   }
 
   private Grant awaitGrant() {
@@ -400,7 +436,10 @@ public final class Permit {
     return true;
   }
 
-  private void end(Outcome outcome) {
+  private void end(Outcome reported) {
+    // Another service's answer inside a losing attempt is still an answer.
+    final boolean isLoser = hasLost() && (isOwnAttempt() || outer != null || !reported.isAnswer());
+    final Outcome outcome = isLoser ? Outcome.CANCELLED : reported;
     Ended call = endedNow(outcome);
     final long tookNanos = call.tookNanos();
     Grant held;
@@ -425,7 +464,9 @@ public final class Permit {
         // A rejection has cut the inner call short.
         pending = null;
       }
-      if (isLent && (!outcome.isFailure() || hasInnerFailure)) {
+      if (isLoser) {
+        call = Ended.LOST;
+      } else if (isLent && (!outcome.isFailure() || hasInnerFailure)) {
         // The inner call outlives this one, as a response body does, and reports when it ends.
         held = null;
       } else if (hasInnerFailure || pending != null && !overrules(outcome, pending.outcome())) {
@@ -448,11 +489,23 @@ public final class Permit {
     if (request != null && isOwnAnswer && (terms.timeoutNanos() == 0 || tookNanos <= terms.timeoutNanos())) {
       request.recordAnswer(service, System.nanoTime());
     }
-    if (watchedCall != null) {
+    boolean isUnusedSecond = service.isSecondAttempt() && attempt.permit() == null;
+    if (watchedCall != null && !isUnusedSecond) {
       watchedCall.watch.end(watchedCall, hidesFailure ? Outcome.CANCELLED : outcome,
           tookNanos == 0 ? System.nanoTime() - watchedCall.began : tookNanos);
     }
+    if (isOwnAttempt()) {
+      attempt.end(outcome, call.outcome());
+    }
     detach();
+  }
+
+  private boolean isOwnAttempt() {
+    return attempt != null && attempt.choice == service.choice;
+  }
+
+  private boolean hasLost() {
+    return attempt != null && attempt.hasLost();
   }
 
   /** Reports the instance of this call, or of the nearest related one around it. That must precede the service's report. */
@@ -475,7 +528,7 @@ public final class Permit {
   }
 
   private void tellObserver(Outcome outcome) {
-    if (observer != null) {
+    if (observer != null && !hasLost() && !service.isSecondAttempt()) {
       observer.note(service.name, outcome);
     }
   }
@@ -653,7 +706,7 @@ public final class Permit {
     isLent = false;
     if (hasFailed) {
       hold(null, null, 0);
-    } else if (call.outcome().result() != Outcome.Result.CANCELLED) {
+    } else if (call.outcome().result() != Outcome.Result.CANCELLED || call == Ended.LOST) {
       hold(returned, call, 0);
     } else if (returned != grant) {
       hold(returned, null, inner.sampled);

@@ -99,6 +99,11 @@ final class Pool {
     return usage(share).endpoint() - (share.pooled.isBeyondShare() ? 0 : share.scopes.extraCalls());
   }
 
+  /** Returns whether calls to a name's service wait for a worker. */
+  synchronized boolean hasWaitingCalls(PoolShare share) {
+    return share.service.waiting > 0;
+  }
+
   private void nest(Worker worker, Grant enclosing) {
     worker.needsLock = true;
     if (enclosing != null && enclosing.worker.share.pool == this && takeOver(enclosing)) {

@@ -41,6 +41,9 @@ final class Protocol {
   /** The first revision with the verb {@code serves}. */
   static final long SERVES_REVISION = 5;
 
+  /** The first revision with the verb {@code repeated}. */
+  static final long REPEAT_REVISION = 6;
+
   private static final long POOL_WAIT_MICROS = 50_000;
 
   private Protocol() {}

@@ -20,4 +20,15 @@ final class RetryBudget {
     credited++;
     return true;
   }
+
+  /** Returns a retry that was not made. */
+  synchronized void refund() {
+    credit = Math.min(credit + CALLS_PER_RETRY, CREDIT_MAX);
+    credited--;
+  }
+
+  /** Lets a call earn nothing, because it is a retry that another budget has paid for. */
+  synchronized void exemptCall() {
+    credited++;
+  }
 }

@@ -32,8 +32,7 @@ final class RetryWatch {
 
   /** Notes a call that begins on this thread. {@code outer} is the call of a related guard around it, or null. */
   synchronized WatchedCall begin(boolean isAsynchronous, WatchedCall outer, long now) {
-    WatchedCall call = new WatchedCall(this, now, thisThread(), isAsynchronous);
-    call.outer = outer != null && outer.watch == this ? outer : null;
+    WatchedCall call = follow(isAsynchronous, outer, now);
     boolean isSameAsOuter = call.outer != null && outer.inner == null;
     if (!expected.isEmpty() && !isSameAsOuter) {
       expected.removeIf(retry -> retry.settle(earned, schedulers, now));
@@ -43,6 +42,24 @@ final class RetryWatch {
       }
     }
     return call;
+  }
+
+  /** Like {@link #begin}, for a call that cannot be the one that a retry library has announced. */
+  synchronized WatchedCall follow(boolean isAsynchronous, WatchedCall outer, long now) {
+    WatchedCall call = new WatchedCall(this, now, thisThread(), isAsynchronous);
+    call.outer = outer != null && outer.watch == this ? outer : null;
+    return call;
+  }
+
+  /** Marks a call as the retry of a quick failure. Null is a call that is not followed. */
+  synchronized void markRetry(WatchedCall call) {
+    if (call != null) {
+      call.isRetry = true;
+    }
+  }
+
+  synchronized boolean isQuickFailure(WatchedCall call) {
+    return call != null && call.isQuickFailure;
   }
 
   synchronized void end(WatchedCall call, Outcome outcome, long tookNanos) {
@@ -94,6 +111,10 @@ final class RetryWatch {
 
   synchronized boolean spend(boolean mayRetry) {
     return earned.spend(mayRetry);
+  }
+
+  synchronized void refund() {
+    earned.refund();
   }
 
   /** Notes when this thread's claimed failure will be retried. Unlike the predicate, this does not follow the last attempt. */

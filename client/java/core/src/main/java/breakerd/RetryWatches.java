@@ -3,7 +3,7 @@ package breakerd;
 import java.util.Map;
 import java.util.concurrent.ConcurrentHashMap;
 
-/** One client's names that have {@link Retries}. Calls to other names are not followed. */
+/** One client's names that have {@link Retries} or repeatable calls. Calls to other names are not followed. */
 final class RetryWatches {
   private final Map<String, RetryWatch> byName = new ConcurrentHashMap<>();
 
@@ -22,6 +22,10 @@ final class RetryWatches {
   /** Notes a call, or returns null if its name is not watched. */
   WatchedCall begin(Service service, WatchedCall outer) {
     RetryWatch watch = byName.get(service.name);
-    return watch == null ? null : watch.begin(service.isAsynchronous, outer, System.nanoTime());
+    if (watch == null) {
+      return null;
+    }
+    return service.isSecondAttempt() ? watch.follow(service.isAsynchronous, outer, System.nanoTime())
+        : watch.begin(service.isAsynchronous, outer, System.nanoTime());
   }
 }

@@ -42,21 +42,24 @@ public final class Service {
   /** Null without {@link #classify}. */
   private final OutcomeClassifier classifier;
 
+  private final boolean isRepeatable;
+
   /** Saves the lookup by name while it has a decision. */
   volatile Tally tally;
 
   Service(Agent agent, String name, long maxWaitNanos) {
-    this(agent, name, false, Gate.BREAKER, null, maxWaitNanos, null, null);
+    this(agent, name, false, Gate.BREAKER, null, maxWaitNanos, null, null, false);
   }
 
   private Service(Agent agent, String name, boolean isAsynchronous, Gate gate, OutcomeClassifier classifier, long maxWaitNanos,
-      Choice choice, RequestHistory continued) {
+      Choice choice, RequestHistory continued, boolean isRepeatable) {
     this.agent = agent;
     this.name = name;
     this.isAsynchronous = isAsynchronous;
     this.gate = gate;
     this.choice = choice;
     this.continued = continued;
+    this.isRepeatable = isRepeatable;
     this.classifier = classifier;
     this.maxWaitNanos = gate.passesTrips() ? 0 : maxWaitNanos;
   }
@@ -68,7 +71,8 @@ public final class Service {
    * or the HTTP interceptor has counted.
    */
   public Service classify(OutcomeClassifier rule) {
-    return new Service(agent, name, isAsynchronous, gate, Objects.requireNonNull(rule), maxWaitNanos, choice, continued);
+    Objects.requireNonNull(rule);
+    return new Service(agent, name, isAsynchronous, gate, rule, maxWaitNanos, choice, continued, isRepeatable);
   }
 
   /**
@@ -76,7 +80,7 @@ public final class Service {
    * overdue calls, they are rejected, unless the number of workers is set.
    */
   public Service asynchronous() {
-    return new Service(agent, name, true, gate, classifier, maxWaitNanos, choice, continued);
+    return new Service(agent, name, true, gate, classifier, maxWaitNanos, choice, continued, isRepeatable);
   }
 
   /**
@@ -96,7 +100,7 @@ public final class Service {
   }
 
   Service through(Gate other) {
-    return new Service(agent, name, isAsynchronous, other, classifier, maxWaitNanos, choice, continued);
+    return new Service(agent, name, isAsynchronous, other, classifier, maxWaitNanos, choice, continued, isRepeatable);
   }
 
   boolean usesBreaker() {
@@ -122,7 +126,27 @@ public final class Service {
    * @throws IllegalArgumentException if the wait is negative
    */
   public Service withWait(Duration wait) {
-    return new Service(agent, name, isAsynchronous, gate, classifier, Waiter.nanosOf(wait), choice, continued);
+    return new Service(agent, name, isAsynchronous, gate, classifier, Waiter.nanosOf(wait), choice, continued, isRepeatable);
+  }
+
+  /**
+   * Returns this service for calls that may run twice: reads, or writes with an idempotency key. A call that {@linkplain
+   * #choose(List, InstanceCall) chooses its instance} then gets at most one more attempt, on another instance. Other calls,
+   * routes and calls {@link #withoutBreaker} never repeat, nor does a call inside another repeatable one.
+   *
+   * <p>A second attempt needs a closed breaker, a retry from the budget, and a worker and a permit without a wait. An ignored
+   * answer, throttling, {@code Retry-After} and a rejection are final. Unless the second attempt succeeds, the caller gets the
+   * first one's result or exception. The other result is closed if it, or a response's body, is {@link AutoCloseable}.
+   *
+   * <p>A blocking call repeats on its own thread, after a failure that is no timeout. An {@link Error} or an interruption of the
+   * second attempt is thrown.
+   *
+   * <p>An asynchronous call also repeats after a timeout, or once it is late, and the loser's future is cancelled. The second
+   * attempt starts on a thread of the library, which it must not block. It keeps its enclosing guards, request scope and context
+   * class loader. For other thread-local values, wrap the function.
+   */
+  public Service repeatable() {
+    return new Service(agent, name, isAsynchronous, gate, classifier, maxWaitNanos, choice, continued, true);
   }
 
   /**
@@ -156,15 +180,19 @@ public final class Service {
     return maxWaitNanos > JOB_WAIT_NANOS;
   }
 
+  boolean isSecondAttempt() {
+    return choice != null && choice.attempt != null && choice.attempt.isSecond;
+  }
+
   Service continuing(RequestHistory request) {
-    Service later = new Service(agent, name, isAsynchronous, gate, classifier, maxWaitNanos, choice, request);
+    Service later = new Service(agent, name, isAsynchronous, gate, classifier, maxWaitNanos, choice, request, isRepeatable);
     later.tally = tally;
     return later;
   }
 
   Service renamed(String other) {
     return name.equals(other) ? this
-        : new Service(agent, other, isAsynchronous, gate, classifier, maxWaitNanos, choice, continued);
+        : new Service(agent, other, isAsynchronous, gate, classifier, maxWaitNanos, choice, continued, isRepeatable);
   }
 
   /** Makes a call and reports its outcome, or throws {@link RejectedException}. */
@@ -187,7 +215,15 @@ public final class Service {
 
   /** Like {@link #call(Callable)}, but throws only the checked exceptions of the call. */
   public <T, E extends Throwable> T execute(Action<T, E> call) throws E {
-    Permit permit = awaitPermit();
+    return runWith(awaitPermit(), call);
+  }
+
+  /** Like {@link #execute(Action)}, with a fallback. */
+  public <T, E extends Throwable> T execute(Action<T, E> call, Function<Throwable, ? extends T> fallback) throws E {
+    return recover(() -> execute(call), error -> fallback.apply(RejectedException.unwrap(error)));
+  }
+
+  <T, E extends Throwable> T runWith(Permit permit, Action<T, E> call) throws E {
     try {
       T result = permit.run(call);
       permit.report(outcomeOf(result));
@@ -196,11 +232,6 @@ public final class Service {
       reportException(permit, error);
       throw error;
     }
-  }
-
-  /** Like {@link #execute(Action)}, with a fallback. */
-  public <T, E extends Throwable> T execute(Action<T, E> call, Function<Throwable, ? extends T> fallback) throws E {
-    return recover(() -> execute(call), error -> fallback.apply(RejectedException.unwrap(error)));
   }
 
   /**
@@ -269,7 +300,7 @@ public final class Service {
     return result;
   }
 
-  private <T> CompletableFuture<T> start(Permit permit, Supplier<? extends CompletionStage<T>> call) {
+  <T> CompletableFuture<T> start(Permit permit, Supplier<? extends CompletionStage<T>> call) {
     CompletableFuture<Void> timer = new CompletableFuture<>();
     permit.timeout().ifPresent(timeout -> timer.orTimeout(timeout.toNanos(), TimeUnit.NANOSECONDS));
     CompletionStage<T> started = Futures.start(() -> permit.run(call::get));
@@ -334,8 +365,9 @@ public final class Service {
 
   /**
    * Like {@link #execute(Action)}, but passes the call one of the instances. It prefers healthy ones, and those with fewer of
-   * this process's calls in flight. The call runs at most once, and is rejected only if the service or every instance rejects it.
-   * After a failure, the next choice of this thread and that of the process prefer another instance.
+   * this process's calls in flight. The call runs at most once unless it is {@link #repeatable}, and is rejected only if the
+   * service or every instance rejects it. After a failure, the next choice of this thread and that of the process prefer another
+   * instance.
    *
    * <p>The list may differ between calls. Unless it is a {@code CopyOnWriteArrayList}, it must not change during this method.
    *
@@ -349,7 +381,7 @@ public final class Service {
   public <T, E extends Throwable> T choose(
       List<String> instances, InstanceCall<T, E> call, Function<Throwable, ? extends T> fallback) throws E {
     Choice chosen = new Choice(this, instances, false);
-    return with(chosen).execute(() -> call.run(chosen.begin()), fallback);
+    return recover(() -> executeChosen(chosen, call), error -> fallback.apply(RejectedException.unwrap(error)));
   }
 
   /**
@@ -378,7 +410,7 @@ public final class Service {
   public <T, E extends Throwable> T chooseInOrder(
       List<String> instances, InstanceCall<T, E> call, Function<Throwable, ? extends T> fallback) throws E {
     Choice chosen = new Choice(this, instances, true);
-    return with(chosen).execute(() -> call.run(chosen.begin()), fallback);
+    return recover(() -> executeChosen(chosen, call), error -> fallback.apply(RejectedException.unwrap(error)));
   }
 
   /** Like {@link #chooseAsync(List, Function)}, by the rule of {@link #chooseInOrder(List, InstanceCall)}. */
@@ -394,21 +426,33 @@ public final class Service {
   }
 
   Service with(Choice chosen) {
-    Service choosing = new Service(agent, name, isAsynchronous, gate, classifier, maxWaitNanos, chosen, continued);
+    Service choosing = new Service(agent, name, isAsynchronous, gate, classifier, maxWaitNanos, chosen, continued, isRepeatable);
     choosing.tally = tally;
     return choosing;
   }
 
+  private boolean repeats() {
+    return isRepeatable && usesBreaker() && !RepeatableCall.isInsideAttempt();
+  }
+
   private <T, E extends Throwable> T executeChosen(Choice chosen, InstanceCall<T, E> call) throws E {
+    if (repeats()) {
+      return new BlockingRepeat<>(new RepeatableCall(this, chosen), call).run();
+    }
     return with(chosen).execute(() -> call.run(chosen.begin()));
   }
 
   private <T> CompletableFuture<T> startChosen(Choice chosen, Function<String, ? extends CompletionStage<T>> call) {
-    Supplier<CompletionStage<T>> start = () -> call.apply(chosen.begin());
-    CompletableFuture<T> result =
-        EventLoops.isCurrentThread() ? with(chosen).asynchronous().startAfterWait(start) : with(chosen).callAsync(start);
+    if (repeats()) {
+      return new AsyncRepeat<T>(new RepeatableCall(this, chosen), call).start();
+    }
+    CompletableFuture<T> result = startOnce(chosen, () -> call.apply(chosen.begin()));
     chosen.releaseList();
     return result;
+  }
+
+  <T> CompletableFuture<T> startOnce(Choice chosen, Supplier<CompletionStage<T>> call) {
+    return EventLoops.isCurrentThread() ? with(chosen).asynchronous().startAfterWait(call) : with(chosen).callAsync(call);
   }
 
   /**

@@ -28,6 +28,7 @@ final class Tally implements Grant.Ledger, Outbox.Source {
 
   final Tallies owner;
   final FallbackStore fallback = new FallbackStore();
+  final RetryBudget budget = new RetryBudget();
 
   /** The process's own count for {@code max_concurrent}. */
   final AtomicLong takenSlots = new AtomicLong();
@@ -93,8 +94,6 @@ final class Tally implements Grant.Ledger, Outbox.Source {
   private final StringBuilder durations = new StringBuilder();
 
   private final StreamHistory streams = new StreamHistory();
-
-  private final RetryBudget budget = new RetryBudget();
 
   /** The calls of earlier batches, and those with a permit. */
   private long earlierCalls;

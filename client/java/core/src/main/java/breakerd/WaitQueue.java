@@ -83,6 +83,10 @@ final class WaitQueue {
     return true;
   }
 
+  boolean hasWaiters() {
+    return hasWaiters;
+  }
+
   void admit(Waiter waiter) {
     final boolean wasOpen = !owner.isClosed;
     if (hasWaiters && !waiter.isContinuing && hasLane(waiter) && join(waiter, null)) {

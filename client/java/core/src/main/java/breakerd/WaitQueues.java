@@ -8,6 +8,7 @@ import java.util.concurrent.ScheduledExecutorService;
 import java.util.concurrent.Semaphore;
 import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.function.Function;
+import java.util.stream.Stream;
 
 /** The waiting calls of one client, as agent/docs/lines.md specifies them. */
 final class WaitQueues {
@@ -56,6 +57,11 @@ final class WaitQueues {
 
   boolean hasCalls() {
     return places.availablePermits() < CALLS_MAX;
+  }
+
+  boolean hasCallsTo(String service) {
+    return Stream.of(false, true).map(isJob -> queues.get(new Key(service, isJob)))
+        .anyMatch(queue -> queue != null && queue.hasWaiters());
   }
 
   void remove(Key key) {
