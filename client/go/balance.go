@@ -39,23 +39,32 @@ func (b *balancer) senderOf(t *Transport) *sender {
 	if b.senders == nil {
 		b.senders = map[senderKey]*sender{}
 	}
-	for other, s := range b.senders {
-		if len(b.senders) < sendersMax {
-			break
-		}
-		delete(b.senders, other)
-		go s.closeIdleConnections()
-	}
+	makeRoom(b.senders, sendersMax)
 	b.senders[key] = newSender(t.base())
 	return b.senders[key]
 }
 
+// makeRoom drops senders until one more fits.
+func makeRoom[K comparable](senders map[K]*sender, limit int) {
+	for key, s := range senders {
+		if len(senders) < limit {
+			break
+		}
+		delete(senders, key)
+		go s.closeIdleConnections()
+	}
+}
+
 // begin returns nil for a request that is not HTTP.
 func (b *balancer) begin(t *Transport, request *http.Request, permit *permitState) *balancedCall {
-	if request.URL.Scheme != "http" && request.URL.Scheme != "https" {
+	if !isHTTP(request.URL) {
 		return nil
 	}
 	return &balancedCall{balancer: b, sender: b.senderOf(t), origin: b.enter(request.URL), request: request, permit: permit}
+}
+
+func isHTTP(address *url.URL) bool {
+	return address.Scheme == "http" || address.Scheme == "https"
 }
 
 // enter returns the origin of a URL, which is kept until the call leaves it.

@@ -19,7 +19,7 @@ type heldBody struct {
 
 // holdBody returns nil if the request can be repeated as it is.
 func holdBody(request *http.Request) *heldBody {
-	if request.Body == nil || request.Body == http.NoBody || request.GetBody != nil {
+	if !hasBody(request) || request.GetBody != nil {
 		return nil
 	}
 	return &heldBody{source: request.Body}

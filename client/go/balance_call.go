@@ -25,6 +25,7 @@ type balancedCall struct {
 	permit         *permitState
 	deadline       time.Duration // The caller's or the policy's, or zero.
 	handshakeStart func()        // The program's hook, or nil.
+	detour         *detour       // Nil unless the call is a second attempt.
 
 	isProxied, gotClosed, hasWritten atomic.Bool
 
@@ -35,6 +36,7 @@ type balancedCall struct {
 	uses                    []connectionUse
 	current                 connectionUse // The zero value if the call has no connection that can be retired.
 	choice                  *choice       // Nil unless the call is reported for an address.
+	dialed                  string        // The address that the call has tried last.
 	isTraced                bool
 	isReplacing, isReleased bool
 	unwatch                 func() bool

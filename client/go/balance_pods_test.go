@@ -33,6 +33,7 @@ type pods struct {
 	opened, closed      atomic.Int64
 	posts               atomic.Int64
 	resume              chan struct{}
+	script              atomic.Pointer[http.HandlerFunc] // Precedes each answer.
 }
 
 func forProtocols(t *testing.T, test func(*testing.T, *pods)) {
@@ -127,6 +128,9 @@ func (p *pods) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	pod := r.Context().Value(http.LocalAddrContextKey).(*net.TCPAddr).IP.String()
 	if body, _ := io.ReadAll(r.Body); string(body) == "order" {
 		p.posts.Add(1)
+	}
+	if script := p.script.Load(); script != nil {
+		(*script)(w, r)
 	}
 	switch r.URL.Path {
 	case "/fail":

@@ -49,9 +49,13 @@ func raceAddresses(
 	defer cancel()
 	r, results := newAddressRace(call, addresses), make(chan dialResult)
 	var firstErr error
-	for failed := 0; failed < len(addresses); {
+	usable := len(addresses)
+	if d := call.detour; d != nil && usable > 1 && slices.Contains(addresses, d.from) {
+		r.tried[d.from], usable = true, usable-1
+	}
+	for failed := 0; failed < usable; {
 		var silence <-chan time.Time
-		if len(r.attempts) < len(addresses) {
+		if len(r.attempts) < usable {
 			go r.next(ctx).run(ctx, connect, results)
 			silence = time.After(r.delay)
 		}
@@ -78,7 +82,9 @@ func raceAddresses(
 			failed, firstErr = failed+1, cmp.Or(firstErr, result.err)
 		}
 	}
-	r.remember(nil, 0)
+	if usable == len(addresses) {
+		r.remember(nil, 0)
+	}
 	r.report(nil)
 	return nil, firstErr
 }
@@ -115,7 +121,8 @@ func (r *addressRace) next(ctx context.Context) *dialAttempt {
 	if firstUntried(r.families[a.family], r.tried) == "" {
 		a.family = 1 - a.family
 	}
-	a.address, a.choice = r.call.pickAddress(ctx, r.families[a.family], r.tried)
+	a.address, a.choice = r.call.pickAddress(ctx, r.families[a.family], r.call.detour.skipped(r.families[a.family], r.tried))
+	r.call.noteDial(a.address)
 	a.began, r.tried[a.address], r.attempts = now(), true, append(r.attempts, a)
 	return a
 }

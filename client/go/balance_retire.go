@@ -41,7 +41,7 @@ func (c *balancedCall) take(got httptrace.GotConnInfo) bool {
 	if c.review(k, at) && c.mayClose(k) {
 		k.isClosed = true
 	}
-	k.seen = at
+	k.seen, k.isRetired = at, k.isRetired || c.detour.isMissedBy(k.address)
 	c.gotClosed.Store(k.isClosed)
 	if c.body.setBlocked(k.isClosed); k.isClosed {
 		return true
@@ -84,12 +84,20 @@ func (c *balancedCall) end(call ended) {
 	call = c.permit.own.excuse(call)
 	c.origin.mutex.Lock()
 	defer c.origin.mutex.Unlock()
-	c.choice.end(call)
+	c.permit.endChoice(c.choice, call)
 	// With HTTP/1, net/http has closed the connection.
-	if k := c.current.keptConnection; k != nil && call.Result == Timeout && !k.isHTTP1 && !c.permit.isLate {
+	if k := c.current.keptConnection; k != nil && c.hasStalled(call) && !k.isHTTP1 && !c.permit.isLate {
 		c.origin.retireForToken(k, now())
 		c.closeIfDrained(c.current)
 	}
+}
+
+// hasStalled includes a second attempt that is cut short, or else a frozen connection would get all of them.
+func (c *balancedCall) hasStalled(call ended) bool {
+	if c.permit.hasLost() {
+		return c.permit.attempt.Load().isOvertaken.Load() || c.detour != nil
+	}
+	return call.Result == Timeout || call.Result == Abandoned && c.detour != nil
 }
 
 // release ends the call's hold on its connections.

@@ -2,6 +2,7 @@ package breakerd
 
 import (
 	"context"
+	"maps"
 	"net/http"
 	"net/url"
 	"reflect"
@@ -23,6 +24,7 @@ type sender struct {
 
 	mutex  sync.Mutex
 	clones []*http.Transport
+	spares map[string]*sender // Those of second attempts, by their address.
 }
 
 type senderKey struct {
@@ -108,7 +110,11 @@ func (s *sender) closeIdleConnections() {
 	}
 	s.mutex.Lock()
 	clones := append(slices.Clone(s.clones), s.proxied)
+	spares := maps.Clone(s.spares)
 	s.mutex.Unlock()
+	for _, spare := range spares {
+		spare.closeIdleConnections()
+	}
 	for _, clone := range clones {
 		clone.CloseIdleConnections()
 	}

@@ -15,6 +15,7 @@ type exchange struct {
 	request     *http.Request
 	permit      *permitState
 	balanced    *balancedCall           // Nil without Balance.
+	outcome     *ended                  // Receives the call, unless it has a response. Nil unless it is repeatable.
 	cancel      context.CancelCauseFunc // Nil unless the policy has a timeout.
 	hasTimedOut atomic.Bool
 
@@ -228,6 +229,9 @@ func (e *exchange) end(outcome Outcome) {
 	}
 	call := e.permit.soFar(outcome, e.uploadPauses+e.pace.callersTime())
 	call.status = e.status
+	if e.outcome != nil && !e.hasResponded {
+		*e.outcome = call
+	}
 	e.balanced.end(call)
 	if e.redirect != nil && outcome.Result == Success {
 		e.permit.service.agent.openRedirects().hold(e.redirect, e.permit, call)

@@ -8,11 +8,11 @@ import (
 )
 
 // repeater is what differs between a choice and an HTTP request.
-type repeater[T any] interface {
+type repeater[T any] struct {
 	// findPlace returns false if a second attempt has nowhere to go. Its choice, if any, is in flight.
-	findPlace(isLate bool) (*choice, bool)
-	// secondWith returns the attempt for that place, or nil if it cannot be made.
-	secondWith(permit *permitState) *attempt[T]
+	findPlace func(isLate bool) (*choice, bool)
+	// attemptWith returns the attempt for that place, or nil if it cannot be made.
+	attemptWith func(permit *permitState) *attempt[T]
 }
 
 // repeatableCall belongs to the caller's goroutine.
@@ -129,7 +129,7 @@ func (c *repeatableCall[T]) startSecond(decided *secondAttempt) {
 		}
 	}()
 	if decided.permit != nil && c.mayStartSecond() {
-		if c.second = c.secondWith(decided.permit); c.second != nil {
+		if c.second = c.attemptWith(decided.permit); c.second != nil {
 			c.second.start(c.results, c.running.Done())
 		}
 	}

@@ -53,8 +53,10 @@ func (p *permitState) endChoice(c *choice, call ended) {
 // attempt is an allowed call.
 type attempt[T any] struct {
 	permit *permitState
+	parent context.Context
 	// call makes and reports the call, and stores its outcome.
-	call func(ctx context.Context, outcome *ended) (T, error)
+	call     func(ctx context.Context, outcome *ended) (T, error)
+	balanced *balancedCall // Nil unless it is an HTTP request.
 
 	state   *attemptState
 	ctx     *timeoutContext
@@ -70,7 +72,7 @@ type attempt[T any] struct {
 
 // start sends the attempt to results when it ends, or discards it if the whole call is over by then.
 func (a *attempt[T]) start(results chan<- *attempt[T], over <-chan struct{}) {
-	a.state, a.ctx, a.began = &attemptState{permit: a.permit}, withoutTimer(a.permit.context()), now()
+	a.state, a.ctx, a.began = &attemptState{permit: a.permit}, withoutTimer(a.parent), now()
 	a.permit.attempt.Store(a.state)
 	go func() {
 		defer func() {
@@ -109,6 +111,7 @@ func (a *attempt[T]) drop(isOvertaken bool) {
 	a.state.isOvertaken.Store(isOvertaken && !a.isTaken)
 	a.state.isLost.Store(true)
 	if !a.isTaken {
+		a.balanced.end(notSent)
 		a.permit.end(notSent)
 	}
 	if a.ctx.interrupt(context.Canceled); a.isTaken {

@@ -36,7 +36,7 @@ func repeatChoice[T any](ctx context.Context, c *choice, call func(context.Conte
 		return result, err
 	}
 	r := choiceRepeater[T]{c, call}
-	return repeat(ctx, c.service, r.attemptWith(permit), r)
+	return repeat(ctx, c.service, r.attemptWith(permit), repeater[T]{r.findPlace, r.attemptWith})
 }
 
 func (r choiceRepeater[T]) findPlace(isLate bool) (*choice, bool) {
@@ -49,15 +49,11 @@ func (r choiceRepeater[T]) findPlace(isLate bool) (*choice, bool) {
 	return other, other.pick(filter{at: now()})
 }
 
-func (r choiceRepeater[T]) secondWith(permit *permitState) *attempt[T] {
-	return r.attemptWith(permit)
-}
-
 func (r choiceRepeater[T]) attemptWith(permit *permitState) *attempt[T] {
 	c := permit.choice.Load()
 	c.start()
 	instance := c.offered[c.index] // The caller may reuse its list before a loser begins.
-	return &attempt[T]{permit: permit, call: func(ctx context.Context, outcome *ended) (T, error) {
+	return &attempt[T]{permit: permit, parent: permit.context(), call: func(ctx context.Context, outcome *ended) (T, error) {
 		result, err := runAllowed(ctx, c.service, nil, permit, func(ctx context.Context) (T, error) { return r.call(ctx, instance) }, outcome)
 		if response := responseIn(&result); response != nil {
 			permit.attempt.Load().noteAnswer(outcome.Outcome, response.Header)

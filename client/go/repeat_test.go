@@ -280,7 +280,8 @@ func TestRepeatIsNotReportedToOlderAgent(t *testing.T) {
 }
 
 func agentless(t *testing.T) *breakerd.Service {
-	client := breakerd.New(breakerd.Options{Socket: testkit.NewAgent(t, testkit.Policy{}).Socket, Logger: slog.New(slog.NewTextHandler(io.Discard, nil))})
+	silent := slog.New(slog.NewTextHandler(io.Discard, nil))
+	client := breakerd.New(breakerd.Options{Socket: testkit.NewAgent(t, testkit.Policy{}).Socket, Logger: silent})
 	t.Cleanup(client.Close)
 	api := client.Service("api").Repeatable()
 	anyOf(api, "w", "", 10)

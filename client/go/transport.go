@@ -46,6 +46,14 @@ type Transport struct {
 	// Transport. A clone lacks what [http.Transport.RegisterProtocol] has set for "http" or "https". With any other Base,
 	// or one with its own TLSNextProto, a retired HTTP/2 connection gets a last call. A request through a proxy is only guarded.
 	Balance bool
+	// Repeatable gives a request a second attempt as [Service.Repeatable] describes, and implies Balance. It applies to GET,
+	// HEAD and OPTIONS without a body, and to those that [WithRepeatable] marks. An upgrade is never repeated, a request that
+	// accepts a stream is never late, and nothing is repeated once the response is returned.
+	//
+	// The second attempt uses another connection if Base is cloned, and another address if those are chosen. Any other Base
+	// may give it the same HTTP/2 connection. There is none while the calls to the host reach
+	// [http.Transport.MaxConnsPerHost]. The hooks of httptrace run for both attempts, also concurrently.
+	Repeatable bool
 }
 
 // HostName returns a URL's host in lower case, with its port unless that is the scheme's default.
@@ -60,38 +68,41 @@ func (t *Transport) RoundTrip(request *http.Request) (*http.Response, error) {
 	if request.URL == nil {
 		return t.base().RoundTrip(request)
 	}
-	permit, ctx, err := t.admit(request)
+	service, permit, ctx, err := t.admit(request)
 	if err != nil {
 		if request.Body != nil {
 			_ = request.Body.Close()
 		}
 		return nil, err
 	}
+	if t.Repeatable && mayRepeat(request) {
+		return repeatRequest(t, service, request, permit)
+	}
 	e := &exchange{request: request, permit: permit}
-	if t.Balance {
+	if t.balances() {
 		e.balanced = t.Client.agent.balancing().begin(t, request, permit)
 	}
 	return e.send(ctx, t.base())
 }
 
-// admit returns the permit and the context of a request. One that follows a redirect within a service continues its call.
-func (t *Transport) admit(request *http.Request) (*permitState, context.Context, error) {
+// admit returns the service, permit and context of a request. One that follows a redirect within a service continues its call.
+func (t *Transport) admit(request *http.Request) (*Service, *permitState, context.Context, error) {
 	if t.Client == nil {
-		return nil, nil, WithOutcome(errors.New("breakerd: Transport.Client is nil"), Outcome{Result: Cancelled})
+		return nil, nil, nil, WithOutcome(errors.New("breakerd: Transport.Client is nil"), Outcome{Result: Cancelled})
 	}
 	service := t.service(request)
 	if permit := service.agent.openRedirects().resume(request.Response, service.name); permit != nil {
-		return permit, context.WithValue(request.Context(), permitKey{}, permit), nil
+		return service, permit, context.WithValue(request.Context(), permitKey{}, permit), nil
 	}
 	permit, err := service.admit(request.Context(), nil)
 	if rejection, ok := err.(*RejectedError); ok {
 		refused := *rejection // A listener may still use the original.
 		refused.cause = &net.OpError{Op: "dial", Net: "tcp", Err: os.NewSyscallError("connect", syscall.ECONNREFUSED)}
-		return nil, nil, &refused
+		return nil, nil, nil, &refused
 	} else if err != nil {
-		return nil, nil, err
+		return nil, nil, nil, err
 	}
-	return permit, permit.context(), nil
+	return service, permit, permit.context(), nil
 }
 
 func (t *Transport) service(request *http.Request) *Service {
@@ -104,9 +115,13 @@ func (t *Transport) service(request *http.Request) *Service {
 // CloseIdleConnections closes those of the base transport.
 func (t *Transport) CloseIdleConnections() {
 	(&http.Client{Transport: t.base()}).CloseIdleConnections()
-	if t.Balance && t.Client != nil {
+	if t.balances() && t.Client != nil {
 		t.Client.agent.balancing().senderOf(t).closeIdleConnections()
 	}
+}
+
+func (t *Transport) balances() bool {
+	return t.Balance || t.Repeatable
 }
 
 func (t *Transport) base() http.RoundTripper {
