@@ -136,7 +136,7 @@ def _complete(answer: Any, permit: Permit) -> Any:
     return answer
 
 
-class _Unstarted:
+class Unstarted:
     """Closes a coroutine whose wrapper was closed or cancelled before it began. Python would warn that nobody awaited it."""
 
     def __init__(self, coroutine: Any) -> None:
@@ -148,13 +148,13 @@ class _Unstarted:
 
 
 def _coroutine(answer: Any, permit: Permit) -> Any:
-    async def run(unstarted: _Unstarted) -> Any:
+    async def run(unstarted: Unstarted) -> Any:
         unstarted.coroutine = None
         permit._set_resting(False)
         return await awaited(answer, permit)
 
     permit._watch(NOT_MADE)
-    coroutine: Any = run(_Unstarted(answer))
+    coroutine: Any = run(Unstarted(answer))
     # Python's "never awaited" warning must name the application's coroutine.
     coroutine.__name__, coroutine.__qualname__ = answer.__name__, answer.__qualname__
     return coroutine

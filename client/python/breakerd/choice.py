@@ -68,7 +68,7 @@ class Choice(WaitingService):
         if not on_failure or fallback is None:
             return run(call, fallback, (), {}, classifier)
         fallbacks = Fallbacks(self._client, self.path, run, call, None, CacheScope("", call, ()), fallback, classify)
-        return _value_of(fallbacks) if run == self._run_async else fallbacks.call().value
+        return value_of(fallbacks) if run == self._run_async else fallbacks.call().value
 
     def targets(self) -> Iterator[Service]:
         """Picks one instance after another, and yields the service or endpoint that must permit each. There is at least one."""
@@ -192,7 +192,8 @@ class _ChoosingWaiter(Waiter):
         return self._service
 
 
-async def _value_of(fallbacks: Fallbacks) -> Any:
+async def value_of(fallbacks: Fallbacks) -> Any:
+    """Makes an async call, and returns its plain result."""
     return (await fallbacks.call_async()).value
 
 

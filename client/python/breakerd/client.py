@@ -23,12 +23,14 @@ from . import forks, honouring, loops, mistakes, servers, sizes
 from .accounts import Accounts
 from .admission import Undecided
 from .attempt import Attempt
+from .attempt_scope import is_inside_attempt
 from .backlog import Backlog
 from .choice import Choice
 from .earned import Earnings
 from .events import Events, Listener
 from .fallback import Rule
 from .instances import Instances
+from .lateness import Lateness
 from .local import LocalBreaker, LocalBreakers
 from .names import SERVICES_MAX, checked, is_well_formed
 from .page import SHARE, TRACKING, Slot, Tally, purpose_of
@@ -36,6 +38,7 @@ from .permit import Call, Permit
 from .progress import acquiring
 from .queues import Queues
 from .rejected import EVIDENCE, STATES, Rejected
+from .repeatable_choice import RepeatableChoice
 from .results import SUCCESS
 from .retries import Budgets
 from .service import Function, Service
@@ -200,6 +203,7 @@ class Client:
         self._budgets = Budgets()
         self._earnings = Earnings()
         self._instances: dict[str, Instances] = {}
+        self._lateness: dict[str, Lateness] = {}
         self._upstreams = Upstreams()
         self._strikes = Strikes()
         self._queues = Queues()
@@ -405,10 +409,22 @@ class Client:
                 self._converse(lambda session: session.request(request, self._patience(session, is_awaited), take))
         return rule
 
-    def _choice(self, service: Service, instances: Collection[str], *, is_ordered: bool) -> Function:
+    def _choice(self, service: Service, instances: Collection[str], *, is_ordered: bool, is_repeatable: bool) -> Function:
         """Returns the function that makes one call to a chosen instance."""
         forks.check()
-        return Choice(self, service, instances, is_ordered=is_ordered).run
+        kind = RepeatableChoice if is_repeatable and not is_inside_attempt() else Choice
+        return kind(self, service, instances, is_ordered=is_ordered).run
+
+    def _lateness_of(self, path: str) -> Lateness:
+        with self._counting:
+            lateness = self._lateness[path] = self._lateness.pop(path) if path in self._lateness else Lateness()
+            if len(self._lateness) > SERVICES_MAX:
+                del self._lateness[next(iter(self._lateness))]
+            return lateness
+
+    def _report_second_attempt(self, path: str, *, is_late: bool, has_saved: bool) -> None:
+        if session := self._session:
+            session.report_second_attempt(path, is_late=is_late, has_saved=has_saved)
 
     def _instances_of(self, path: str) -> Instances:
         instances = self._instances.get(path)
@@ -532,12 +548,22 @@ class Client:
 
     def _spend_retry(self, path: str, is_quick: bool) -> bool:
         self._refresh_state(path, is_awaited=True)
+        return self._take_retry(path, is_quick) is not None
+
+    def _take_retry(self, path: str, is_quick: bool) -> Callable[[], None] | None:
+        """Spends a retry if the known state and a budget allow it, and returns the function that refunds it."""
+
+        def refund() -> None:
+            with self._counting:
+                self._budgets.refund(path) if is_general else self._earnings.of(path).refund()
+
         state, may_retry = self._known_state(path)
         has_agent = bool(self._states and self._states.known(path))
         with self._counting:
-            if may_retry and self._budgets.spend(path):
-                return True
-            return is_quick and has_agent and state == "closed" and self._earnings.of(path).spend(may_retry)
+            is_general = may_retry and self._budgets.spend(path)
+            if is_general or (is_quick and has_agent and state == "closed" and self._earnings.of(path).spend(may_retry)):
+                return refund
+        return None
 
     def _converse(self, request: Callable[[Session], T]) -> tuple[Session, T]:
         """Makes a request, and repeats it on a new connection if the old one has ended."""

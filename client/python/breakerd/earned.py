@@ -49,9 +49,13 @@ class EarnedRetries:
             self.balance -= COST
         return is_earned
 
+    def refund(self) -> None:
+        """Returns a retry that was not made."""
+        self.balance = min(self.balance + COST, BALANCE_MAX)
+
 
 class Earnings(dict[str, EarnedRetries]):
-    """The names that have a retry plug-in. The caller holds a lock."""
+    """The names that have a retry plug-in or repeatable calls. The caller holds a lock."""
 
     def of(self, path: str) -> EarnedRetries:
         """Returns the state of a name, whose calls count from now on."""

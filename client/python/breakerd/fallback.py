@@ -119,7 +119,7 @@ class Fallbacks:
         ):
             return Answer(value, "fresh")
         with suppress(Exception):
-            await _resolved(value.aclose() if hasattr(value, "aclose") else value.close())
+            await resolved(value.aclose() if hasattr(value, "aclose") else value.close())
         return answer
 
     def _key(self, args: Any, kwargs: Any) -> Key | None:
@@ -172,7 +172,7 @@ class Fallbacks:
         if answer or self.fallback is None:
             return answer
         with falling_back(self.client, self.path, error):
-            return Answer(await _resolved(self.fallback(*args, **kwargs)), "fallback")
+            return Answer(await resolved(self.fallback(*args, **kwargs)), "fallback")
 
     def _by_policy(self, key: Key | None, error: Exception | None) -> Answer[Any] | None:
         if self.key is None:
@@ -211,7 +211,8 @@ def falling_back(client: RuleSource, path: str, error: Exception | None) -> Iter
             client._report_fallback(path, DEGRADED, answered)
 
 
-async def _resolved(value: Any) -> Any:
+async def resolved(value: Any) -> Any:
+    """Awaits a value if it is awaitable."""
     return await value if inspect.isawaitable(value) else value
 
 

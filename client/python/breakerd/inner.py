@@ -12,7 +12,7 @@ from typing import Any
 from .names import SERVICES_MAX
 from .outcomes import FAILURES, is_negative
 from .permit import Permit, is_related
-from .results import CANCELLED
+from .results import CANCELLED, SUCCESS, THROTTLED
 
 
 class InnerCalls:
@@ -68,6 +68,45 @@ class InnerCalls:
             self._outcomes.pop(path, None)
         elif outcome != CANCELLED if path in self._outcomes else len(self._outcomes) < SERVICES_MAX:
             self._outcomes[path] = outcome
+
+
+class WithheldCalls(InnerCalls):
+    """Observes one attempt of a repeatable call. Fallbacks learn only of the attempt whose result they get."""
+
+    def __init__(self, path: str, permit: Permit, outer: tuple[InnerCalls, ...]) -> None:
+        """Only `outer` observe the attempt's own permit. The call's own fallback observes just the guards inside."""
+        super().__init__(path, lambda: None)
+        self._enclosing = tuple(calls for calls in observers.get() if not calls._has_ended)
+        self._notes: dict[tuple[tuple[InnerCalls, ...], str, int | None, str | None], None] | None = {}  # In order.
+        self.kind: str | None = None
+        self.was_throttled = False
+        permit._unless_success = functools.partial(self._withhold, outer, path)
+
+    @property
+    def outcome(self) -> int:
+        """That of the attempt so far."""
+        return self._outcomes.get(self._path, SUCCESS)
+
+    def release(self) -> None:
+        """Passes on what it has seen, and all that follows."""
+        notes, self._notes = self._notes, None
+        self._has_ended = not self._enclosing
+        for note in tuple(notes or ()):
+            _tell(*note)
+
+    def _note(self, path: str, outcome: int | None, kind: str | None) -> None:
+        self._withhold(self._enclosing, path, outcome, kind)
+
+    def _withhold(self, enclosing: tuple[InnerCalls, ...], path: str, outcome: int | None, kind: str | None) -> None:
+        super()._note(path, outcome, kind)
+        if outcome in FAILURES and is_related(path, self._path):
+            self.kind = kind
+            self.was_throttled |= outcome == THROTTLED
+        note, notes = (enclosing, path, outcome, kind), self._notes
+        if notes is None:
+            _tell(*note)
+        elif enclosing and len(notes) < SERVICES_MAX:
+            notes[note] = notes.pop(note, None)
 
 
 def observe(path: str, permit: Permit | None) -> None:

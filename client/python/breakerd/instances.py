@@ -7,10 +7,11 @@ from contextvars import ContextVar
 from time import monotonic
 from typing import NamedTuple
 
+from .attempt_scope import LOSSES, OVERTAKEN
 from .names import instance_name, is_abridged
 from .outcomes import FAILURES
 from .permit import Call
-from .results import ABANDONED, CANCELLED
+from .results import ABANDONED, CANCELLED, SERVICE
 from .weights import Subscription
 from .wire import CALL_US_MAX
 
@@ -139,6 +140,9 @@ class InstanceCall:
     def ended(self, call: Call) -> None:
         """Takes the guard's own outcome."""
         self._leave()
+        if call[0] == CANCELLED and call[2] in LOSSES and not self._has_failed:
+            self._record_loss(call)
+            return
         if self._has_failed or call[0] in (*FAILURES, ABANDONED):
             self._siblings.avoid_next(self._instance)
         if self._inner and call[0] not in FAILURES:
@@ -149,6 +153,16 @@ class InstanceCall:
     def _leave(self) -> None:
         self._instance.calls.discard(self._key)
         self.set_resting(True)
+
+    def _record_loss(self, call: Call) -> None:
+        """An overtaken attempt counts as overdue, or the weights would never learn of a frozen instance."""
+        instance, is_overtaken = self._instance, call[2] == OVERTAKEN
+        if is_overtaken:
+            instance.failures, instance.used_at = instance.failures + 1, monotonic()
+        if self._subscription and (is_overtaken or self._is_overdue):
+            if not self._is_overdue:
+                self._subscription.report(instance.name, None)
+            self._subscription.report(instance.name, (CANCELLED, call[1], None, SERVICE, ()), was_overdue=True)
 
     def _record(self, call: Call) -> None:
         instance, now = self._instance, monotonic()

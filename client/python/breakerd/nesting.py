@@ -19,6 +19,7 @@ from time import monotonic_ns
 from typing import Protocol, cast
 
 from . import forks
+from .attempt_scope import LOSSES
 from .holding import holder_of
 from .outcomes import FAILURES, is_ignored_status
 from .permit import NO_PERMIT, UNUSED, Call, Observer, Permit, Scope, covers, enclosing, held, is_related, set_enclosing
@@ -43,6 +44,10 @@ class Nestable(Protocol):
 
 # Gets the permit of a call that cannot borrow one, and has a wait or honours an outer permit.
 Obtain = Callable[[Nestable], Permit]
+
+
+class Unentitled(functools.partial[Permit]):
+    """The `Obtain` of a call that is optional, so that no outer permit is honoured for it."""
 
 
 class MustWaitError(Exception):
@@ -242,7 +247,7 @@ class SharedPermit:
         # An outcome counts for a service and its parents, so the deeper one takes it.
         target = inner if len(inner.path) > len(self._service.path) else self._service
         with lock[0]:
-            is_entitled = self._entitles(target)
+            is_entitled = not isinstance(obtain, Unentitled) and self._entitles(target)
             is_separate = self._is_lent or self._has_ended or (not is_entitled and target._is_open())
             self.was_honoured = False
             permit, pending = self._permit, self._pending
@@ -357,6 +362,9 @@ class SharedPermit:
             if call[0] != CANCELLED:
                 self._pending = call
                 self._note_outcome(call[0])
+            elif call[2] in LOSSES:
+                # The winner has its own permit, so the outer guard's success would count twice.
+                self._pending = self._pending or call
             if call[0] not in FAILURES and not self._has_ended and not self._waiters:
                 self.set_resting(False)
                 return

@@ -12,6 +12,7 @@ from time import monotonic_ns
 from typing import Protocol, TypeVar
 
 from . import forks, mistakes
+from .attempt_scope import attempt_scope
 from .causes import attribute, leaves, rejection_in
 from .classifier import Classifier
 from .marks import Mark, mark_of, set_mark
@@ -30,7 +31,7 @@ from .outcomes import (
 from .pool import Worker
 from .progress import RequestCall
 from .results import ABANDONED, CANCELLED, FAILURE, HOST, IGNORED, SERVICE, SUCCESS, THROTTLED, TIMEOUT, Outcome
-from .retry_after import wait_in_error, wait_in_headers, wait_of
+from .retry_after import is_in_headers, wait_in_error, wait_in_headers, wait_of
 from .slots import Ticket
 from .strikes import Strikes
 from .timer import STREAM_WAIT, timer
@@ -193,6 +194,8 @@ class Permit:
             mistakes.warn("HTTP status", status, "the call is classified without it")
             return
         outcome = of_status(status)
+        if outcome[0] in FAILURES and (attempt := attempt_scope.get()):
+            attempt.has_retry_after |= is_in_headers(headers)
         self._end(*outcome, None, wait_in_headers(outcome[1], headers))
 
     def __enter__(self: Self) -> Self:
@@ -373,6 +376,8 @@ class Permit:
         self._moment = None
         forks.check()
         if outcome != SUCCESS:
+            if (attempt := attempt_scope.get()) and (loss := attempt.loss_of(self._began or 0)):
+                outcome, kind, classes = CANCELLED, loss, ()
             self._note_hang(outcome)
             if hasattr(self, "_unless_success"):
                 self._unless_success(outcome, kind)

@@ -33,6 +33,10 @@ class Picker:
             is_eligible = self._avoiding(instance, is_eligible)
         return self._better_of_two(is_eligible)
 
+    def draws_spread(self) -> bool:
+        """Returns whether to forgo a second attempt, because the healthy instances are full."""
+        return _random.random() < self.weights.spread
+
     def standing(self, instance: Instance) -> Standing:
         """Returns the agent's judgement, or else that of the process."""
         standing = self.weights.standings.get(instance.name, HEALTHY)

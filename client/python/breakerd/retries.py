@@ -5,8 +5,9 @@ from __future__ import annotations
 import math
 import random
 from collections.abc import Callable
+from contextvars import ContextVar
 from dataclasses import dataclass
-from time import monotonic_ns
+from time import monotonic, monotonic_ns
 from typing import Any, NamedTuple, Protocol
 
 from .causes import attribute, rejection_in, wrapped
@@ -69,7 +70,8 @@ class Retries:
 
     def retry(self, state: Any) -> bool:
         """Returns whether to make another attempt, and takes it from the budget. Pass this as tenacity's `retry`."""
-        if state.attempt_number == 1:
+        path, earned_at = last_earning.get()
+        if state.attempt_number == 1 and not (path == self._path and earned_at >= getattr(state, "start_time", monotonic())):
             self._client._earn_retry(self._path)
         outcome, asked = ending = _ending(state.outcome, self.classify)
         retry: _Retry | None = vars(state).pop("_breakerd_retry", None)
@@ -116,6 +118,11 @@ class Budgets:
         if spent := self._spent.pop(path, 1) - 1:
             self._spent[path] = spent
 
+    def refund(self, path: str) -> None:
+        """Returns a retry that was not made."""
+        if (spent := self._spent.pop(path, 0) - RETRY_COST) > 0:
+            self._spent[path] = spent
+
     def spend(self, path: str) -> bool:
         """Takes one retry, if the budget covers it."""
         spent = self._spent.get(path, 0) + RETRY_COST
@@ -139,6 +146,9 @@ def _ending(attempt: Any, classify: Classify | None) -> _Ending:
         asked = seconds_of(wait_in_error(kind, error)) if is_unserved(error) and not rejection_in(error) else None
     return _Ending(outcome, asked)
 
+
+# The service and the start of the last repeatable call. It has earned its budget, so a retry loop around it must not.
+last_earning = ContextVar("breakerd_last_earning", default=("", 0.0))
 
 UNAVAILABLE = ("http_503", "grpc_14")
 RETRY_COST, BUDGET = 10, 100

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import math
 import time
+from collections.abc import Iterator
 from contextlib import suppress
 from email.utils import mktime_tz, parsedate_tz
 
@@ -29,15 +30,22 @@ def wait_in_headers(kind: str | None, headers: object) -> tuple[str, ...]:
 
 def wait_in_error(kind: str | None, error: BaseException) -> tuple[str, ...]:
     """Returns the wait in the response that an exception carries."""
-    for cause in leaves(error) if kind in KINDS else ():
-        response = attribute(cause, "response")
-        # botocore's responses are dicts.
-        metadata = response.get("ResponseMetadata") if isinstance(response, dict) else None
-        of_botocore = metadata.get("HTTPHeaders") if isinstance(metadata, dict) else None
-        for headers in (attribute(response, "headers"), attribute(cause, "headers"), of_botocore):
-            if wait := wait_in_headers(kind, headers):
-                return wait
+    for headers in _carried_headers(error) if kind in KINDS else ():
+        if wait := wait_in_headers(kind, headers):
+            return wait
     return ()
+
+
+def has_retry_after(ending: object) -> bool:
+    """Returns whether a response or an exception has the header, whatever its value."""
+    if isinstance(ending, BaseException):
+        return any(map(is_in_headers, _carried_headers(ending)))
+    return is_in_headers(attribute(ending, "headers"))
+
+
+def is_in_headers(headers: object) -> bool:
+    """Like `has_retry_after`, for the headers of a response."""
+    return bool(_header(headers, "Retry-After"))
 
 
 def has_wait(ending: object) -> bool:
@@ -50,6 +58,15 @@ def has_wait(ending: object) -> bool:
 def seconds_of(wait: tuple[str, ...]) -> float:
     """Returns the seconds of a report's wait, or zero."""
     return int(wait[0].removeprefix(RETRY_AFTER_PREFIX)) / 1e3 if wait else 0.0
+
+
+def _carried_headers(error: BaseException) -> Iterator[object]:
+    for cause in leaves(error):
+        response = attribute(cause, "response")
+        # botocore's responses are dicts.
+        metadata = response.get("ResponseMetadata") if isinstance(response, dict) else None
+        of_botocore = metadata.get("HTTPHeaders") if isinstance(metadata, dict) else None
+        yield from (attribute(response, "headers"), attribute(cause, "headers"), of_botocore)
 
 
 def _seconds(headers: object) -> float | None:

@@ -72,7 +72,7 @@ class AgentClient(Owner, RetrySource, RuleSource, Source, Protocol):
     def _without_answer(self, service: Service, trouble: Exception, *, counts_rejection: bool) -> Permit: ...
     def _honour(self, service: Service) -> Permit: ...
     def _report_without_permit(self, path: str, call: Call) -> None: ...
-    def _choice(self, service: Service, instances: Collection[str], *, is_ordered: bool) -> Function: ...
+    def _choice(self, service: Service, instances: Collection[str], *, is_ordered: bool, is_repeatable: bool) -> Function: ...
     def _continues_request(self, path: str) -> bool: ...
     def _expect_retries(self, path: str) -> None: ...
     def _spend_retry(self, path: str, is_quick: bool) -> bool: ...
@@ -326,6 +326,7 @@ class Service:
         fallback: Callable[[], Any] | None = None,
         on_failure: bool = False,
         classify: Classify | None = None,
+        repeatable: bool = False,
     ) -> T:
         """Guards one call of the function, and passes it one of the instances. Await the result of an async function.
 
@@ -337,8 +338,14 @@ class Service:
 
         The options are those of `guard`, but `fallback` gets no arguments. For the policy's fallback, call this inside a
         function with `policy_fallback`. `wait` and `on_failure` need an `async def`, not a lambda that returns a coroutine.
+
+        With `repeatable`, the function may run once more with another instance, while the breaker is closed and the retry
+        budgets allow it. A synchronous function does after a failure other than a timeout. A coroutine also does after a
+        timeout or as soon as it is late, so each attempt runs in its own task, and the loser is cancelled. Unless the second
+        attempt succeeds, the caller gets the first one's result. The other result is closed.
         """
-        answer: T = self._client._choice(self, instances, is_ordered=False)(function, fallback, on_failure, classify)
+        run = self._client._choice(self, instances, is_ordered=False, is_repeatable=repeatable)
+        answer: T = run(function, fallback, on_failure, classify)
         return answer
 
     def choose_in_order(
@@ -349,9 +356,11 @@ class Service:
         fallback: Callable[[], Any] | None = None,
         on_failure: bool = False,
         classify: Classify | None = None,
+        repeatable: bool = False,
     ) -> T:
         """Like `choose`, for a primary with backups. It takes the first instance that neither rejects nor clearly fails."""
-        answer: T = self._client._choice(self, instances, is_ordered=True)(function, fallback, on_failure, classify)
+        run = self._client._choice(self, instances, is_ordered=True, is_repeatable=repeatable)
+        answer: T = run(function, fallback, on_failure, classify)
         return answer
 
     def policy_fallback(

@@ -73,11 +73,13 @@ from .wire import (
     POOLS_SINCE,
     QUERY,
     RELEASE,
+    REPEATS_SINCE,
     REPORT,
     REPORT_BATCH,
     REQUESTS_SINCE,
     RETRY_AFTER_PREFIX,
     RETRY_AFTER_SINCE,
+    SECOND_ATTEMPT,
     SERVES,
     SERVES_SINCE,
     SLOTS_SINCE,
@@ -159,6 +161,7 @@ class Session:
         self._slot_notes: list[bytes] = []
         self._reports_by_path: list[tuple[str, Call]] = []
         self._fallbacks: list[tuple[str, int, bool]] = []
+        self._second_attempts: list[bytes] = []
         # `SimpleQueue.put` is the only reentrant way to wake a thread, which finalizers need.
         self._wake: queue.SimpleQueue[None] = queue.SimpleQueue()
         self._feed = WeightFeed()
@@ -319,6 +322,12 @@ class Session:
         """Queues a report of a fallback, or drops it if the queue is full."""
         if self._version > 7 and not self.is_over and len(self._fallbacks) < FALLBACKS_MAX:
             self._fallbacks.append((path, kind, answered))
+            self.wake() if self._has_thread else self.tell_at_once()
+
+    def report_second_attempt(self, path: str, *, is_late: bool, has_saved: bool) -> None:
+        """Queues a report of a second attempt, or drops it if the queue is full."""
+        if self._version >= REPEATS_SINCE and not self.is_over and len(self._second_attempts) < SECOND_ATTEMPTS_MAX:
+            self._second_attempts.append(SECOND_ATTEMPT + pack("tnn", path, is_late, has_saved))
             self.wake() if self._has_thread else self.tell_at_once()
 
     def tell_at_once(self, *paths: str) -> None:
@@ -710,6 +719,11 @@ class Session:
         told_of = ((TELL_USED, used), (REPORT_BATCH, entries), (TELL_WAITING, waiting), (TELL_FALLBACKS, fallbacks))
         for kind, items in told_of:
             self._send_batches(kind, items)
+        if self._second_attempts:
+            for report in taken(self._second_attempts):
+                self._send_frame(report)
+            # They get no reply, and `flush` needs one.
+            self._send(pack("nn", TELL_USED, 0), lambda _: None)
         return bool(used or entries or waiting or reports)
 
     def _send_backlog(self) -> None:
@@ -773,7 +787,7 @@ class Session:
 # Errors in talking to the agent: a failed connection, a malformed message, or no thread available.
 TROUBLE = (OSError, ValueError, LookupError, RuntimeError)
 
-FALLBACKS_MAX = 8_192  # Queued reports of fallbacks.
+FALLBACKS_MAX = SECOND_ATTEMPTS_MAX = 8_192  # Queued reports of each.
 SLOTS_MAX = 16_384  # Remembered slots: as many as a page has.
 
 # Times in seconds, except `WAITING_MIN` in nanoseconds.

@@ -10,6 +10,7 @@ from typing import NamedTuple
 from .outcomes import FAILURES
 from .page import ALL_PPM, taken
 from .permit import Call
+from .results import CANCELLED
 from .wire import BATCH_MAX, CHOICE, decode_weights, pack
 
 
@@ -108,8 +109,8 @@ class WeightFeed:
         durations: defaultdict[tuple[str, str, bool, Call | None, int], list[int]] = defaultdict(list)
         failures = 0
         for path, instance, was_overdue, call in taken(self.unsent):
-            # Nothing is merged across a failure, because their order matters.
-            failures += call is not None and call[0] in FAILURES
+            # Nothing is merged across a failure or a lost attempt, because their order matters.
+            failures += call is not None and (call[0] in FAILURES or call[0] == CANCELLED)
             untimed = call and (call[0], None, *call[2:])
             durations[path, instance, was_overdue, untimed, failures].append((call and call[1]) or 0)
         entries: defaultdict[str, list[bytes]] = defaultdict(list)

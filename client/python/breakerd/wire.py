@@ -135,7 +135,7 @@ def version_of(welcome: bytes, *, has_namespace: bool = False) -> int:
 # Version 7 added abandoned calls and `TELL_WAITING`, version 8 `TELL_FALLBACKS`, version 10 `INTRODUCE`. These are not
 # sent to older agents. Since version 13 the agent can delay a call with `DELAYED`, and since version 15 a kind may be
 # followed by class names.
-VERSION_MIN, VERSION_MAX = 6, 20
+VERSION_MIN, VERSION_MAX = 6, 21
 CLASSES_SINCE, CLASS_SEPARATOR = 15, "\x1f"
 RETRY_AFTER_SINCE, RETRY_AFTER_PREFIX = 16, "retry_after_ms="
 LATE_SINCE, LATE = 17, ("late=1",)  # Replaces the class names of a call that counts only in totals.
@@ -148,6 +148,7 @@ SLOTS_SINCE, HOLD, RELEASE, BORROW = 20, b"\xfd\2", b"\xfd\3", b"\xfd\4"  # Like
 WEIGHTS_SINCE, CHOICE, WEIGHTS_MARKER = 20, b"\xfd\5", b"\xfd"  # A report on instances, and the agent's weights.
 REQUESTS_SINCE, CONTINUED = 20, b"\xfd\6"  # An acquire with the progress of its request.
 SERVES_SINCE, SERVES = 20, b"\xfd\7"  # A service that this process handles.
+REPEATS_SINCE, SECOND_ATTEMPT = 21, b"\xfd\x08"  # The second attempt of a repeatable call.
 CALLS_NOTE, ENDED_NOTE = b"\xfe\0", b"\xfe\1"  # The marker and the variant of a note on a request.
 OFF, SHADOW, ENFORCE = range(3)  # Modes of a pool's reserve.
 MAGIC, HELLO_LEN = b"BRKD", 8

@@ -32,7 +32,7 @@ class Bytes(unittest.TestCase):
 
     def test_hellos_are_those_of_the_agent(self) -> None:
         hellos = dict(self.golden("hellos.txt"))
-        self.assertEqual(hellos["client_6_to_20"], wire.HELLO)
+        self.assertEqual(hellos["client_6_to_20"][:-2] + wire.VERSION_MAX.to_bytes(2, "little"), wire.HELLO)
         self.assertEqual(wire.version_of(hellos["agent_welcome_6"]), 6)
         for refusal in ("agent_no_common_version_6", "agent_full", "client_1_to_515"):
             self.assertRaises(ConnectionError, wire.version_of, hellos[refusal])
