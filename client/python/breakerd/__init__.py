@@ -27,6 +27,7 @@ between nested guards, `page` counts calls decided by the page, `backlog` keeps 
 `wait`, the handle in `waiting` makes each call a `waiter`, which repeats its `attempt` in one of the `queues`, and sleeps
 with `alarms`.
 `request_block` and `middleware` open the scope that records a request's `progress`. `earned` allows retries that help.
+A `repeatable_choice` or `repeatable_request` is a `repetition`. Each attempt is a `contender`, and async ones `race`.
 """
 
 from .best_of import BestOf
@@ -38,6 +39,7 @@ from .middleware import ASGIMiddleware, WSGIMiddleware
 from .permit import Permit
 from .rejected import EVIDENCE, STATES, Rejected
 from .request_block import request
+from .request_marks import repeatable
 from .retries import Retries
 from .service import Service
 
@@ -58,5 +60,6 @@ __all__ = [
     "Service",
     "StateChanged",
     "WSGIMiddleware",
+    "repeatable",
     "request",
 ]

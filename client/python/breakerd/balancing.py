@@ -9,12 +9,14 @@ import functools
 import random
 from contextvars import ContextVar
 from time import monotonic
+from typing import Any, NamedTuple
 
+from .attempt_scope import OVERTAKEN
 from .client import Client
 from .exchange import Exchange
 from .instances import InstanceCall
 from .permit import Call
-from .results import ABANDONED, FAILURE, SUCCESS, TIMEOUT
+from .results import ABANDONED, CANCELLED, FAILURE, SUCCESS, TIMEOUT
 from .upstreams import Upstream
 from .weighing import Weighing
 
@@ -33,10 +35,39 @@ class Link:
             self.is_retired = True
 
 
+class Trail:
+    """Where the first attempt of a repeatable request has gone."""
+
+    def __init__(self) -> None:
+        self.pool: Any = None
+        self.link: Link | None = None
+        self.addresses: tuple[str, ...] = ()  # All of the name, if the adapter chooses among them.
+        self.tried: set[str] = set()
+
+    def note_link(self, link: Link) -> None:
+        """Notes the attempt's connection."""
+        self.link = link
+        if link.address:
+            self.addresses, self.tried = link.upstream.addresses, {link.address}
+
+
+class Detour(NamedTuple):
+    """Where the second attempt may go, and until when."""
+
+    avoided: Link | None
+    addresses: set[str] | None  # None if there is no choice.
+    deadline: float
+
+    def accepts(self, link: Link) -> bool:
+        """Returns whether it may use an open connection."""
+        return link is not self.avoided and not link.is_retired and (self.addresses is None or link.address in self.addresses)
+
+
 class Route:
     """Ties a request to the connection that carries it. In its `with` block, the HTTP client's pool finds it in `routing`."""
 
-    def __init__(self, client: Client, exchange: Exchange) -> None:
+    def __init__(self, client: Client, exchange: Exchange, trail: Trail | None = None, detour: Detour | None = None) -> None:
+        self.trail, self.detour = trail, detour
         self._client, self._exchange = client, exchange
         self.has_pool = False  # Whether the adapter has seen the request's pool.
 
@@ -68,6 +99,8 @@ class Route:
         elif weight is not None:
             link.retire_with_token()
         self._exchange.permit._observer = _LinkCall(link, call)
+        if self.trail:
+            self.trail.note_link(link)
 
     def use(self, link: Link) -> None:
         """Attributes the call to a new connection."""
@@ -75,6 +108,8 @@ class Route:
         if link.address and (weighing := self.weighing(link.upstream.addresses)):
             call = weighing.begin(link.address)
         self._exchange.permit._observer = _LinkCall(link, call)
+        if self.trail:
+            self.trail.note_link(link)
 
     def leave(self) -> None:
         """Attributes the call to no connection."""
@@ -112,6 +147,7 @@ class _LinkCall:
         elif (
             outcome == TIMEOUT
             or (outcome == FAILURE and kind.startswith("http_5"))
+            or (outcome == CANCELLED and kind == OVERTAKEN)
             or (outcome == ABANDONED and upstream.is_hang(took_us))
         ):
             self._link.retire_with_token()

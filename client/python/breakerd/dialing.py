@@ -55,7 +55,9 @@ class Dial:
         self._answer = list(dict.fromkeys(Address(entry[0], entry[4]) for entry in answer))
         if not self._answer:
             raise OSError("getaddrinfo returns an empty list")
-        self._untried = self._answer[:]
+        allowed = route.detour and route.detour.addresses
+        # The answer may have changed since the first attempt.
+        self._untried = [each for each in self._answer if not allowed or each.name in allowed] or self._answer[:]
         self._pending: dict[Address, tuple[float, InstanceCall | None]] = {}
         self._previous: Address | None = None
         self._timeout = math.inf if timeout is None else timeout
@@ -90,6 +92,9 @@ class Dial:
         if call:
             # A healthy handshake can take longer than the slowest call.
             call.set_resting(True)
+        if trail := self._route.trail:
+            trail.addresses = self._names(family)
+            trail.tried.add(address.name)
         self._untried.remove(address)
         self._pending[address] = (monotonic(), call)
         return address

@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 import functools
+import math
 from collections.abc import AsyncIterable, AsyncIterator, Callable, Iterable, Iterator
 from contextlib import AbstractContextManager, nullcontext
-from time import monotonic_ns
+from time import monotonic, monotonic_ns
 from typing import Any, TypeVar
 
 from . import mistakes
@@ -24,9 +25,13 @@ from .streams import KnownStream
 
 T = TypeVar("T")
 
+TIMEOUT_MIN = 0.001  # Seconds. Zero would make a socket non-blocking.
+
 
 class Exchange:
     """An allowed request. The errors and the time of an upload's source are the caller's."""
+
+    deadline = math.inf  # That of a synchronous second attempt, by `monotonic`.
 
     def __init__(self, permit: Permit, request: Any) -> None:
         self.begin(permit, request)
@@ -40,8 +45,10 @@ class Exchange:
         self._in_source_since: int | None = None
 
     def limit(self, seconds: Any) -> Any:
-        """Returns the shorter of the caller's timeout and the policy's."""
+        """Returns the shorter of the caller's timeout and the policy's, within the deadline."""
         policy = self.permit.call_timeout
+        if self.deadline != math.inf:
+            policy = min(policy or math.inf, max(self.deadline - monotonic(), TIMEOUT_MIN))
         is_longer = policy is not None and (seconds is None or (isinstance(seconds, (int, float)) and seconds > policy))
         return policy if is_longer else seconds
 

@@ -22,6 +22,14 @@ class Weighing:
         instance = self._picker(is_ordered=False).pick(lambda instance: instance.given in eligible)
         return instance.given if instance else random.SystemRandom().choice(tuple(eligible))
 
+    def alternatives(self, tried: Collection[str]) -> set[str]:
+        """Returns the addresses that a second attempt may use."""
+        picker = self._picker(is_ordered=True)
+        if picker.draws_spread():
+            return set()
+        standings = {each: picker.standing(self._siblings.get(each)) for each in self._addresses if each not in tried}
+        return {address for address, standing in standings.items() if standing.weight and not standing.is_failing}
+
     def begin(self, address: str) -> InstanceCall:
         """Starts a call to an address."""
         return InstanceCall(self._siblings, self._siblings.get(address), self._subscription)

@@ -19,6 +19,10 @@ A cancelled call retires its connection if it has waited twice as long as the sl
 httpcore 1.0.3 or httpx2. With your own pool class, network backend, `uds` or `create_connection`, connections are only
 retired. A request through a proxy, a mock or a wrapper of the transport is only guarded. Each case is logged once.
 
+`repeatable` implies `balance`, and gives a GET, HEAD or OPTIONS without a body one more attempt on another connection.
+`breakerd.repeatable` marks other requests. A synchronous client repeats after a failure other than a timeout, and an async
+one also when the request is late. The read timeout covers both attempts until the response begins.
+
 Host names are in lower case, without the scheme's default port. If `key` raises or returns an invalid name, the request
 counts for its host, and that is logged once a minute. A redirect to another service, or one that is not followed, is a
 success. Set `verify` and `http2` on the inner transport: `BreakerTransport(client, httpx.HTTPTransport(http2=True))`.
@@ -31,19 +35,24 @@ A download that is closed, dropped or cancelled while data arrives is a success.
 from __future__ import annotations
 
 import copy
+import functools
 import importlib
 from collections.abc import AsyncIterator, Callable, Iterator
 from contextlib import suppress
 from typing import Any, TypeVar, cast
 
 import breakerd
-from breakerd.balancing import Route
+from breakerd.balancing import Detour, Route, Trail
+from breakerd.contender import NoRoomError
 from breakerd.exchange import Exchange, Gate, Source
 from breakerd.hosts import host_name
 from breakerd.reading import Reading
 from breakerd.redirects import Redirect, leading_to
+from breakerd.repeatable_request import RepeatableRequest
+from breakerd.request_marks import may_repeat
 from breakerd.waiting import checked_wait
 
+from .detours import DETOUR, has_room
 from .pools import balance_transport
 
 __all__ = ["AsyncBreakerTransport", "BreakerTransport", "RejectedConnectError", "guard", "host_of"]
@@ -84,6 +93,7 @@ def guard(
     *,
     wait: float | None = None,
     balance: bool = False,
+    repeatable: bool = False,
 ) -> Http:
     """Guards all future requests of `http`, and returns it."""
     is_sync, owner = isinstance(http, _classes("Client")), cast("Any", http)
@@ -93,12 +103,13 @@ def guard(
 
     def wrap(transport: Any) -> Any:
         is_guarded = isinstance(transport, guarded) and (transport._client, transport._key) == (client, key)
-        if is_guarded and (wait is not None or balance):
+        if is_guarded and (wait is not None or balance or repeatable):
             # Other clients may share it.
             transport = copy.copy(transport)
             transport._wait = transport._wait if wait is None else checked_wait(wait)
-            transport._balance = transport._balance or balance
-        return transport if is_guarded else guarded(client, transport, key, wait=wait, balance=balance)
+            transport._balance = transport._balance or balance or repeatable
+            transport._repeatable = transport._repeatable or repeatable
+        return transport if is_guarded else guarded(client, transport, key, wait=wait, balance=balance, repeatable=repeatable)
 
     # httpx has no public access to the transports it builds from its arguments and the environment.
     owner._transport = wrap(owner._transport)
@@ -110,7 +121,7 @@ class _Transport:
     """Wraps a transport, or else those of a default client of each library, with the proxies from the environment."""
 
     _default_client: str
-    _balance = False  # An older pickle has none.
+    _balance = _repeatable = False  # An older pickle has neither.
 
     def __init__(
         self,
@@ -120,11 +131,12 @@ class _Transport:
         *,
         wait: float | None = None,
         balance: bool = False,
+        repeatable: bool = False,
     ) -> None:
         self._client = client
         self._key = key
         self._wait = None if wait is None else checked_wait(wait)
-        self._balance = balance
+        self._balance, self._repeatable = balance or repeatable, repeatable
         self._transport = transport
         libraries = _libraries if transport is None else ()
         self._defaults = {library.Request: getattr(library, self._default_client)() for library in libraries}
@@ -134,6 +146,13 @@ class _Transport:
             if isinstance(request, kind):
                 return http._transport_for_url(request.url)
         return self._transport
+
+    def _as_repeatable(self, request: Any, permit: breakerd.Permit, send: Callable[..., Any]) -> RepeatableRequest | None:
+        is_replayable = isinstance(request.stream, _BYTE_STREAMS)
+        if not (is_replayable and permit._service() and may_repeat(request, has_body=any(request.stream))):
+            return None
+        timeout = request.extensions.get("timeout", {}).get("read")
+        return RepeatableRequest(self._client, permit, functools.partial(send, request), has_room, timeout)
 
     def _all(self) -> list[Any]:
         defaults = (each for http in self._defaults.values() for each in (http._transport, *http._mounts.values()))
@@ -148,6 +167,8 @@ class BreakerTransport(_Transport, *_classes("BaseTransport")):  # type: ignore[
     def handle_request(self, request: Any) -> Any:
         """Sends the request, if it is allowed."""
         permit = _gate.acquire(self._client, self._key, request, leading_to(_chain(request)), self._wait)
+        if self._repeatable and (repeatable := self._as_repeatable(request, permit, self._attempt)):
+            return repeatable.send()
         with _Exchange(permit, request) as exchange:
             transport = self._chosen(request)
             if self._balance:
@@ -156,6 +177,15 @@ class BreakerTransport(_Transport, *_classes("BaseTransport")):  # type: ignore[
                     response = transport.handle_request(request)
             else:
                 response = transport.handle_request(request)
+        return exchange.follow(response, _Body)
+
+    def _attempt(self, request: Any, permit: breakerd.Permit, trail: Trail | None, detour: Detour | None) -> Any:
+        exchange, transport = _Attempt(permit, request, detour), self._chosen(request)
+        if detour:
+            exchange.deadline = detour.deadline
+        with exchange, Route(self._client, exchange, trail, detour) as route:
+            balance_transport(transport, route)
+            response = transport.handle_request(exchange.request)
         return exchange.follow(response, _Body)
 
     def __enter__(self) -> BreakerTransport:
@@ -181,6 +211,8 @@ class AsyncBreakerTransport(_Transport, *_classes("AsyncBaseTransport")):  # typ
     async def handle_async_request(self, request: Any) -> Any:
         """Sends the request, if it is allowed."""
         permit = await _gate.acquire_async(self._client, self._key, request, leading_to(_chain(request)), self._wait)
+        if self._repeatable and (repeatable := self._as_repeatable(request, permit, self._attempt)):
+            return await repeatable.send_async(request.headers)
         with _Exchange(permit, request) as exchange:
             transport = self._chosen(request)
             if self._balance:
@@ -189,6 +221,13 @@ class AsyncBreakerTransport(_Transport, *_classes("AsyncBaseTransport")):  # typ
                     response = await transport.handle_async_request(request)
             else:
                 response = await transport.handle_async_request(request)
+        return exchange.follow(response, _AsyncBody)
+
+    async def _attempt(self, request: Any, permit: breakerd.Permit, trail: Trail | None, detour: Detour | None) -> Any:
+        exchange, transport = _Attempt(permit, request, detour), self._chosen(request)
+        with exchange, Route(self._client, exchange, trail, detour) as route:
+            balance_transport(transport, route)
+            response = await transport.handle_async_request(exchange.request)
         return exchange.follow(response, _AsyncBody)
 
     async def __aenter__(self) -> AsyncBreakerTransport:
@@ -211,26 +250,29 @@ class _Exchange(Exchange):
 
     def __init__(self, permit: breakerd.Permit, request: Any) -> None:
         super().__init__(permit, request)
-        self._request, self._source, self._extensions = request, request.stream, request.extensions
+        self.request, self._source, self._extensions = request, request.stream, request.extensions
         self._timeouts: dict[str, float | None] = {}
 
     def __enter__(self) -> _Exchange:
         if not isinstance(self._source, _BYTE_STREAMS):
-            self._request.stream = self.watch(self._source)
+            self.request.stream = self.watch(self._source)
         if self.permit.call_timeout is not None:
-            own = self._extensions.get("timeout", {})
-            self._timeouts = {phase: self.limit(own.get(phase)) for phase in ("connect", "read", "write", "pool")}
-            self._request.extensions = {**self._extensions, "timeout": self._timeouts}
+            self._limit_timeouts()
         return self
+
+    def _limit_timeouts(self) -> None:
+        own = self._extensions.get("timeout", {})
+        self._timeouts = {phase: self.limit(own.get(phase)) for phase in ("connect", "read", "write", "pool")}
+        self.request.extensions = {**self._extensions, "timeout": self._timeouts}
 
     def __exit__(self, _kind: object, error: BaseException | None, _trace: object) -> None:
         # A transport that reads the whole request replaces its stream.
-        if isinstance(self._request.stream, Source):
-            self._request.stream = self._source
+        if isinstance(self.request.stream, Source):
+            self.request.stream = self._source
         if self._timeouts:
             # httpcore looks the timeout up again when it reads the body.
             self._timeouts["read"] = self._extensions.get("timeout", {}).get("read")
-            self._request.extensions = self._extensions
+            self.request.extensions = self._extensions
         if error is not None:
             self.fail(error)
 
@@ -238,12 +280,36 @@ class _Exchange(Exchange):
         """Tracks the response's body, unless the transport has already read it."""
         reading = self.respond(response.status_code, response.headers)
         if isinstance(reading, Redirect):
-            reading.wait(response, _chain(self._request), "next_request")
+            reading.wait(response, _chain(self.request), "next_request")
         if response.is_closed:
             reading.end()
         else:
             response.stream = body(response.stream, reading)
         return response
+
+
+class _Attempt(_Exchange):
+    """Sends a copy of a repeatable request, because attempts overlap. The second never waits for a connection."""
+
+    def __init__(self, permit: breakerd.Permit, request: Any, detour: Detour | None) -> None:
+        # `copy` would drop the stream and the extensions.
+        twin = object.__new__(type(request))
+        vars(twin).update(vars(request), headers=request.headers.copy() if detour else request.headers)
+        super().__init__(permit, twin)
+        self._detour = detour
+
+    def __enter__(self) -> _Exchange:
+        if self._detour is None:
+            return super().__enter__()
+        self._limit_timeouts()
+        self._timeouts["pool"], self.request.extensions[DETOUR] = 0, self._detour
+        return self
+
+    def fail(self, error: BaseException) -> None:
+        if self._detour and isinstance(error, _classes("PoolTimeout")):
+            self.permit.cancel()
+            raise NoRoomError
+        super().fail(error)
 
 
 class _Body(*_classes("SyncByteStream")):  # type: ignore[misc]

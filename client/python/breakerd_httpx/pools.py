@@ -7,6 +7,7 @@ from typing import Any
 
 from breakerd.balancing import Route, extend, routing
 
+from .detours import assign_detours
 from .dialer import SyncDialer
 from .usage import AsyncBody, Body, Usage
 
@@ -16,8 +17,13 @@ _Mixin: Any = object  # The real base is a class of either library.
 def balance_transport(transport: object, route: Route) -> None:
     """Prepares the pool of a transport, or logs why that is impossible."""
     pool: Any = getattr(transport, "_pool", None)
-    if isinstance(pool, _Pool):
-        return
+    if not isinstance(pool, _Pool):
+        _extend_pool(pool, route)
+    if route.trail and isinstance(pool, _Pool):
+        route.trail.pool = pool
+
+
+def _extend_pool(pool: Any, route: Route) -> None:
     if (core := _library_of(pool)) is None:
         route.warn_only_guarded("the transport is not an HTTPTransport or AsyncHTTPTransport")
     elif not hasattr(pool, "_assign_requests_to_connections"):
@@ -35,6 +41,12 @@ def balance_transport(transport: object, route: Route) -> None:
 
 
 class _Pool(_Mixin):  # type: ignore[misc]
+    _has_detours = False
+
+    def _assign_requests_to_connections(self) -> Any:
+        closing = assign_detours(self, _library_of(self)) if self._has_detours else []
+        return closing + super()._assign_requests_to_connections()
+
     def create_connection(self, origin: object) -> Any:
         connection = super().create_connection(origin)
         _adopt(connection, self)

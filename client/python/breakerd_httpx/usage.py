@@ -20,13 +20,13 @@ class Usage:
         self.host: str = origin.host.decode("ascii")
         self.port: int = origin.port
         self.calls: dict[object, Route | None] = {}
-        self._link: Link | None = None
+        self.link: Link | None = None
         self._lock = pool._optional_thread_lock
 
     def begin(self, connection: Any) -> object:
         """Returns the key of a new call, or raises the error at which the pool takes another connection."""
         is_open = connection._connection is not None
-        route, link, call = routing.get(), self._link, object()
+        route, link, call = routing.get(), self.link, object()
         if route and link:
             route.reuse(link)
         with self._lock:
@@ -35,16 +35,16 @@ class Usage:
                     route.leave()
                 raise self.core.ConnectionNotAvailable
             self.calls[call] = route
-        if route and link is None and (is_open or self._link):
+        if route and link is None and (is_open or self.link):
             # Another thread has just opened it, or a client without the option.
-            self._link = self._link or Link(route.upstream(self.host, self.port))
-            route.use(self._link)
+            self.link = self.link or Link(route.upstream(self.host, self.port))
+            route.use(self.link)
         return call
 
     def opened(self, link: Link | None) -> None:
         """Attributes the calls that have waited for the connection."""
         if opener := routing.get():
-            self._link = link = link or Link(opener.upstream(self.host, self.port))
+            self.link = link = link or Link(opener.upstream(self.host, self.port))
             for route in filter(None, self.calls.copy().values()):
                 route.use(link)
 
@@ -60,7 +60,7 @@ class Usage:
 
     def takes_calls(self) -> bool:
         """A retired connection does while it is busy and cannot be replaced. Calls would time out behind a long stream."""
-        if self._link is None or not self._link.is_retired:
+        if self.link is None or not self.link.is_retired:
             return True
         connections = self.pool.connections
         is_full = len(connections) >= self.pool._max_connections and not any(each.is_idle() for each in connections)
@@ -68,7 +68,7 @@ class Usage:
 
     def is_drained(self) -> bool:
         """Returns whether the connection is retired and has no calls. It then never gets another."""
-        return self._link is not None and self._link.is_retired and not self.calls
+        return self.link is not None and self.link.is_retired and not self.calls
 
 
 class _Body:

@@ -19,6 +19,10 @@ name has several addresses, new connections follow their weights, and try anothe
 half of the remaining connect timeout, and at most 2 seconds. It needs urllib3 2. With your own pool class, connection class
 or `create_connection`, connections are only retired. A request through a proxy is only guarded. Each case is logged once.
 
+`repeatable` implies `balance`, and gives a GET, HEAD or OPTIONS without a body one more attempt on another connection.
+`breakerd.repeatable` marks other requests. That attempt follows a failure other than a timeout, after any `max_retries`,
+and gets the rest of the read timeout.
+
 Host names are in lower case, without the scheme's default port. If `key` raises or returns an invalid name, the request
 counts for its host, and that is logged once a minute. A redirect to another service, or one that is not followed, is a
 success. To tell a rejection from a connection error, catch `Rejected` first.
@@ -32,27 +36,32 @@ from __future__ import annotations
 
 import copy
 import functools
+import math
 import threading
 from collections.abc import Callable
 from contextlib import suppress
-from typing import Any
+from typing import Any, cast
 from urllib.parse import urlsplit
 
 import requests
 from requests import PreparedRequest, Response
 from requests.adapters import HTTPAdapter
 from urllib3 import HTTPResponse, Retry, Timeout
+from urllib3.exceptions import EmptyPoolError
 
 import breakerd
-from breakerd.balancing import Route, routing
+from breakerd.balancing import Detour, Route, Trail, routing
+from breakerd.contender import NoRoomError
 from breakerd.exchange import Exchange, Gate
 from breakerd.hosts import host_name
 from breakerd.reading import Reading
 from breakerd.redirects import Redirect, leading_to
+from breakerd.repeatable_request import RepeatableRequest
+from breakerd.request_marks import may_repeat
 from breakerd.waiting import checked_wait
 
-from .attempts import Attempts, MaxRetries, own_retries
-from .pools import balance_pool
+from .attempts import Attempts, MaxRetries, own_retries, send_once
+from .pools import balance_pool, has_room
 
 __all__ = ["BreakerAdapter", "RejectedConnectionError", "host_of"]
 
@@ -73,9 +82,9 @@ _gate = Gate(host_of, RejectedConnectionError)
 class BreakerAdapter(HTTPAdapter):
     """An adapter that acquires a permit for each request. Other options are passed to `HTTPAdapter`."""
 
-    __attrs__ = [*HTTPAdapter.__attrs__, "_client", "_key", "_wait", "_balance"]  # noqa: RUF012 - the attributes that are pickled
+    __attrs__ = [*HTTPAdapter.__attrs__, "_client", "_key", "_wait", "_balance", "_repeatable"]  # noqa: RUF012 - the attributes that are pickled
     _wait: float | None = None  # An older pickle has none.
-    _balance = False
+    _balance = _repeatable = False
     max_retries: Any = MaxRetries()
 
     def __init__(
@@ -85,13 +94,14 @@ class BreakerAdapter(HTTPAdapter):
         *,
         wait: float | None = None,
         balance: bool = False,
+        repeatable: bool = False,
         **options: Any,
     ) -> None:
         super().__init__(**options)
         self._client = client
         self._key = key
         self._wait = None if wait is None else checked_wait(wait)
-        self._balance = balance
+        self._balance, self._repeatable = balance or repeatable, repeatable
 
     def send(self, request: PreparedRequest, stream: bool = False, timeout: Any = None, *rest: Any, **options: Any) -> Response:
         """Sends the request, if it is allowed."""
@@ -101,26 +111,45 @@ class BreakerAdapter(HTTPAdapter):
         retry, body = Retry.from_int(own_retries(self), redirect=False), request.body
         backing_off = functools.partial(_gate.backing_off, self._client, self._key, request)
         attempts = None if retry.total == 0 else Attempts(retry, request, acquire, backing_off)
-        exchange = attempts.exchange if attempts else Exchange(acquire(), request)
-        try:
-            request.body = _watched(body, exchange)
-            send = functools.partial(super().send, request, stream, _limited(timeout, exchange), *rest, **options)
-            if self._balance:
-                send = functools.partial(_balanced, Route(self._client, exchange), send)
-            response = attempts.run(self, send) if attempts else send()
-        except BaseException as error:
-            exchange.fail(error)
-            raise
-        finally:
-            request.body = body
-        if stream and exchange.permit.call_timeout is not None:
-            _restore_timeout(response.raw, timeout)
-        reading = exchange.respond(response.status_code, response.headers)
-        if isinstance(reading, Redirect):
-            # Within a chain that it follows, a session sets `_next` on each redirect.
-            reading.wait(response, request.hooks, "_next" if redirect is None else None)
-        _follow(response.raw, reading)
-        return response
+        first = attempts.exchange if attempts else Exchange(acquire(), request)
+        plain_send = super().send
+
+        def attempt(permit: breakerd.Permit, trail: Trail | None, detour: Detour | None) -> Response:
+            exchange = Exchange(permit, request) if detour else first
+            if detour:
+                exchange.deadline = detour.deadline
+            try:
+                request.body = _watched(body, exchange)
+                send = functools.partial(plain_send, request, stream, _limited(timeout, exchange), *rest, **options)
+                if self._balance:
+                    send = functools.partial(_balanced, Route(self._client, exchange, trail, detour), send)
+                response = send_once(self, send) if detour else attempts.run(self, send) if attempts else send()
+            except BaseException as error:
+                if detour and isinstance(error, EmptyPoolError):
+                    permit.cancel()
+                    raise NoRoomError from None
+                exchange.fail(error)
+                raise
+            finally:
+                request.body = body
+            if stream and (detour or exchange.permit.call_timeout is not None):
+                _restore_timeout(response.raw, timeout)
+            elif detour:
+                exchange.deadline = math.inf
+                _restore_timeout(response.raw, _limited(timeout, exchange))
+            reading = exchange.respond(response.status_code, response.headers)
+            if isinstance(reading, Redirect):
+                # Within a chain that it follows, a session sets `_next` on each redirect.
+                reading.wait(response, request.hooks, "_next" if redirect is None else None)
+            _follow(response.raw, reading)
+            return response
+
+        is_replayable = self._repeatable and isinstance(body, str | bytes | None)
+        if is_replayable and first.permit._service() and may_repeat(request, has_body=bool(body)):
+            return cast(
+                Response, RepeatableRequest(self._client, first.permit, attempt, has_room, _for_reading(timeout)).send()
+            )
+        return attempt(first.permit, None, None)
 
     def cert_verify(self, conn: Any, url: Any, verify: Any, cert: Any) -> None:
         """Also prepares the pool for `balance`. requests passes it here, wherever a subclass has got it."""
@@ -147,12 +176,16 @@ def _limited(timeout: Any, exchange: Exchange) -> Any:
 
 def _restore_timeout(raw: Any, timeout: Any) -> None:
     """Leaves a streamed body to the caller's timeout. Only the response has the socket of a connection that will close."""
+    with suppress(AttributeError, OSError, TypeError):
+        raw._fp.fp.raw._sock.settimeout(_for_reading(timeout))
+
+
+def _for_reading(timeout: Any) -> Any:
     if isinstance(timeout, Timeout):
         timeout = timeout.clone()
         timeout.start_connect()
-        timeout = timeout.read_timeout
-    with suppress(AttributeError, OSError, TypeError):
-        raw._fp.fp.raw._sock.settimeout(timeout[1] if isinstance(timeout, tuple) else timeout)
+        return timeout.read_timeout
+    return timeout[1] if isinstance(timeout, tuple) and len(timeout) == 2 else timeout
 
 
 def _watched(body: Any, exchange: Exchange) -> Any:

@@ -10,9 +10,10 @@ from typing import Any
 import requests
 from urllib3 import Retry, connection_from_url, exceptions
 
-from breakerd import Permit, Rejected
+from breakerd import Permit, Rejected, inner
 from breakerd.backoff import is_final
 from breakerd.exchange import Exchange
+from breakerd.progress import Binding
 
 REJECTIONS_MAX = 1_000  # Ends a `Retry` without a limit, as the recursion limit does in urllib3.
 # The first match decides.
@@ -82,9 +83,13 @@ class Attempts(Retry):
         """Backs off, and begins the next attempt."""
         self.retry.sleep(*args, **options)
         try:
-            self.exchange.begin(self._permit(), self._request)
+            permit = self._permit()
         except Rejected as rejected:
             raise _ExhaustedError(rejected) from None
+        self.exchange.begin(permit, self._request)
+        if service := permit._service():
+            # A repeatable request must learn of it, and the fast path tells no observer.
+            inner.observe(service.path, permit)
 
     def _permit(self) -> Permit:
         for _ in range(REJECTIONS_MAX):
@@ -126,6 +131,12 @@ class MaxRetries:
         vars(adapter)["max_retries"] = retries
 
 
+def send_once(adapter: object, send: Callable[[], requests.Response]) -> requests.Response:
+    """Sends a request without the adapter's `max_retries`."""
+    with Binding(_sending, (adapter, Retry(0, read=False))):
+        return send()
+
+
 def own_retries(adapter: object) -> Any:
     """Returns the `max_retries` that the application has set."""
     return vars(adapter).get("max_retries")
@@ -138,4 +149,4 @@ def _as_in_requests(error: Exception) -> Exception:
     return wrapper
 
 
-_sending: ContextVar[tuple[object, Attempts | None]] = ContextVar("breakerd_attempts", default=(None, None))
+_sending: ContextVar[tuple[object, Retry | None]] = ContextVar("breakerd_attempts", default=(None, None))

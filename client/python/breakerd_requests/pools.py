@@ -6,7 +6,7 @@ from typing import Any
 
 import urllib3
 
-from breakerd.balancing import Link, Route, extend, routing
+from breakerd.balancing import Detour, Link, Route, Trail, extend, routing
 
 from .dialer import Dialer, has_default_dialer
 
@@ -14,6 +14,8 @@ from .dialer import Dialer, has_default_dialer
 def balance_pool(pool: object, route: Route) -> None:
     """Prepares the pool of a request, or logs why that is impossible."""
     route.has_pool = True
+    if route.trail:
+        route.trail.pool = pool
     if isinstance(pool, _Pool):
         return
     if urllib3.__version__.startswith("1."):  # type: ignore[attr-defined]
@@ -26,10 +28,20 @@ def balance_pool(pool: object, route: Route) -> None:
         extend(pool, _Pool)
 
 
+def has_room(trail: Trail, _detour: Detour) -> bool:
+    """Returns whether a second attempt would get a connection at once. Only our own pool can be kept from blocking."""
+    pool = trail.pool
+    return not getattr(pool, "block", True) or (isinstance(pool, _Pool) and pool.pool is not None and not pool.pool.empty())
+
+
 class _Pool(urllib3.HTTPConnectionPool):
     """urllib3 has no public hook between taking a connection and using it. It reopens a closed one by itself."""
 
     port: int
+
+    def _get_conn(self, timeout: float | None = None) -> Any:
+        route = routing.get()
+        return super()._get_conn(0 if route and route.detour else timeout)
 
     def _make_request(self, conn: Any, *args: Any, **options: Any) -> Any:
         if route := routing.get():
@@ -44,7 +56,7 @@ class _Pool(urllib3.HTTPConnectionPool):
     def _assign_call(self, connection: Any, route: Route) -> None:
         if link := _link_of(connection):
             route.reuse(link)
-            if not link.is_retired:
+            if route.detour.accepts(link) if route.detour else not link.is_retired:
                 return
             route.leave()
             connection.close()

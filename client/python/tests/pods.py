@@ -162,19 +162,26 @@ class PodStage(Stage):
         patch.start()
         self.addCleanup(patch.stop)
 
-    def caller(self, client=None, *, balance=True, proxy=None, limit=20, **options):
+    def caller(self, client=None, *, balance=True, repeatable=False, proxy=None, limit=20, **options):
         if self.library is requests:
             http = requests.Session()
             http.verify = http.cert = certificate()
             http.trust_env, http.proxies = False, {"http": proxy} if proxy else {}
-            adapter = BreakerAdapter(client or self.fake, balance=balance, pool_maxsize=limit, pool_block=True, **options)
+            adapter = BreakerAdapter(
+                client or self.fake, balance=balance, repeatable=repeatable, pool_maxsize=limit, pool_block=True, **options
+            )
             for scheme in ("http://", "https://"):
                 http.mount(scheme, adapter)
         else:
             kind = self.library.AsyncClient if self.is_async else self.library.Client
             options |= {"limits": self.library.Limits(max_connections=limit, keepalive_expiry=None), "proxy": proxy}
             options |= {"verify": tls_context(ssl.PROTOCOL_TLS_CLIENT), "http2": self.is_http2}
-            http = guard(kind(trust_env=False, follow_redirects=True, **options), client or self.fake, balance=balance)
+            http = guard(
+                kind(trust_env=False, follow_redirects=True, **options),
+                client or self.fake,
+                balance=balance,
+                repeatable=repeatable,
+            )
         self.addCleanup(lambda: self.finish(http.aclose()) if self.is_async else http.close())
         return http
 
