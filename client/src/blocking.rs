@@ -22,6 +22,7 @@
 mod choose;
 #[cfg(feature = "fallback")]
 mod fallback;
+mod repeat;
 
 use std::convert::Infallible;
 use std::sync::mpsc::{Receiver, sync_channel};
@@ -34,6 +35,7 @@ use tokio::runtime::{Builder, Handle};
 
 #[cfg(feature = "fallback")]
 pub use self::fallback::WithFallback;
+pub use self::repeat::Repeatable;
 use crate::call::acquire::Acquire;
 use crate::call::attempt::Attempt;
 use crate::call::nesting::Scope;
@@ -285,7 +287,7 @@ impl Service {
     ) -> Result<T, CallError<E>> {
         let mut retries = Retries::begin(&self.service, policy);
         loop {
-            let attempt = make_attempt();
+            let attempt = retries.enclose(&mut make_attempt);
             let Some(pause) = retries.pause_after(&attempt) else { return attempt.result };
             thread::sleep(pause);
             retries.resume();

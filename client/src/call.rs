@@ -13,6 +13,7 @@ pub(crate) mod inner_outcome;
 mod local;
 pub(crate) mod nesting;
 pub(crate) mod permit;
+pub(crate) mod repeat;
 pub(crate) mod retry;
 pub(crate) mod service;
 mod slot;

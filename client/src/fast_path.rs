@@ -7,6 +7,7 @@ mod failure_run;
 pub(crate) mod frame_split;
 pub(crate) mod hedging;
 pub(crate) mod interleave;
+mod lateness;
 pub(crate) mod lineage;
 pub(crate) mod liveness;
 pub(crate) mod long_running;

@@ -39,6 +39,7 @@ mod admin;
 mod agent_loss;
 pub mod blocking;
 mod call;
+mod cancel;
 mod client;
 #[cfg(feature = "_internal")]
 #[doc(hidden)]
@@ -90,6 +91,9 @@ pub use call::bulkhead::{Bulkhead, BulkheadPermit, BulkheadSlot};
 pub use call::fallback;
 pub use call::nesting::EnclosingGuards;
 pub use call::permit::{Permit, Standing};
+pub use call::repeat::Repeatable;
+#[doc(hidden)]
+pub use call::repeat::RepeatableCall;
 pub use call::retry::RetryPolicy;
 pub use call::service::Service;
 pub use client::Client;

@@ -302,6 +302,9 @@ impl StreamingCall {
 impl Drop for StreamingCall {
     fn drop(&mut self) {
         let Some(held) = &self.held else { return };
+        if crate::cancel::is_cancelling() {
+            return self.end(CallReport::of(Outcome::Cancelled));
+        }
         let given_up =
             self.hung_for().filter(|time| !is_flowing(self.flowed, *time) && held.entry().was_abandoned(*time));
         self.end(given_up.map_or_else(|| self.served(), |time| CallReport::of(Outcome::Abandoned).took(time)));

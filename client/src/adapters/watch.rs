@@ -71,7 +71,10 @@ pub(super) fn report_after(
 
 /// Remembers if a wait for a stream or a body has ended as it would with a hanging service.
 pub(crate) fn note_hang(entry: &ServiceEntry, outcome: Outcome, waited: Duration) {
-    if matches!(outcome, Outcome::Timeout | Outcome::Abandoned) && waited >= STREAM_WAIT {
+    if matches!(outcome, Outcome::Timeout | Outcome::Abandoned)
+        && waited >= STREAM_WAIT
+        && !crate::cancel::is_cancelling()
+    {
         entry.set_streams_hang(true);
     }
 }

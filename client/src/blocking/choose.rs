@@ -64,7 +64,11 @@ impl Service {
         })
     }
 
-    fn admit<S: AsRef<str>>(&self, instances: &[S], order: Order) -> Result<(Permit<'_>, ChosenCall), Rejected> {
+    pub(super) fn admit<S: AsRef<str>>(
+        &self,
+        instances: &[S],
+        order: Order,
+    ) -> Result<(Permit<'_>, ChosenCall), Rejected> {
         let admission =
             Admission { service: &self.service, options: AcquireOptions::default(), blocker: Some(&*self.thread) };
         admission

@@ -5,6 +5,7 @@
 
 mod agent;
 mod scoped;
+pub(super) mod spare;
 mod waiting;
 
 use std::future::Future;

@@ -5,7 +5,7 @@ use std::time::Duration;
 use super::service::Service;
 use crate::deadline;
 use crate::error::CallError;
-use crate::wire::{CallReport, split_retry_after};
+use crate::wire::{CallReport, Outcome, split_retry_after};
 
 pub(crate) struct Attempt<T, E> {
     pub(crate) result: Result<T, CallError<E>>,
@@ -22,6 +22,11 @@ impl<T, E> Attempt<T, E> {
     /// Whether the service gave no usable answer. An error such as a declined card is one.
     pub(crate) fn has_failed(&self) -> bool {
         self.report.as_ref().is_none_or(CallReport::is_unserved)
+    }
+
+    /// Returns the result and the report of a call that was made.
+    pub(crate) fn into_parts(self) -> (Result<T, CallError<E>>, CallReport) {
+        (self.result, self.report.unwrap_or(CallReport::of(Outcome::Timeout)))
     }
 
     /// The wait that the service has asked for.

@@ -95,12 +95,20 @@ impl Service {
         if deadline::is_over() {
             return Attempt::not_made(CallError::Timeout(Duration::ZERO));
         }
-        let (permit, chosen) = match self.acquire_among(offer, AcquireOptions::default()).await {
-            Ok(admitted) => admitted,
-            Err(rejected) => return Attempt::not_made(CallError::Rejected(rejected)),
-        };
-        let (may_retry, timeout, instance) =
-            (permit.may_retry(), permit.call_timeout(), &offer.instances[chosen.index()]);
+        match self.acquire_among(offer, AcquireOptions::default()).await {
+            Ok((permit, chosen)) => Self::run_chosen(permit, chosen, offer.instances, make, classify).await,
+            Err(rejected) => Attempt::not_made(CallError::Rejected(rejected)),
+        }
+    }
+
+    pub(super) async fn run_chosen<'i, S, T, E, F: Future<Output = Result<T, E>>>(
+        permit: Permit<'_>,
+        chosen: ChosenCall,
+        instances: &'i [S],
+        make: impl FnOnce(&'i S) -> F,
+        classify: impl FnOnce(&Result<T, E>) -> CallReport,
+    ) -> Attempt<T, E> {
+        let (may_retry, timeout, instance) = (permit.may_retry(), permit.call_timeout(), &instances[chosen.index()]);
         // `make` runs inside the guard too, because a tower service acquires when its future is created.
         match run_within(permit.into_held(), Some(&chosen), timeout, async { make(instance).await }).await {
             Ok((permit, result)) => {

@@ -14,8 +14,14 @@ use super::attempt::Attempt;
 use super::service::Service;
 use crate::deadline;
 use crate::error::CallError;
+use crate::fast_path::entry::ServiceEntry;
 use crate::wire::waiting::is_job;
-use crate::wire::{CallReport, Outcome, State};
+use crate::wire::{CallReport, Outcome, State, split_retry_after};
+
+tokio::task_local! {
+    /// The address of the service whose retry loop encloses the running code.
+    static RETRIED: usize;
+}
 
 /// How often a call is tried, and how long it waits in between.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -62,7 +68,7 @@ impl Service {
     {
         let mut retries = Retries::begin(self, policy);
         loop {
-            let attempt = self.attempt(&mut make, &classify).await;
+            let attempt = RETRIED.scope(address(self.entry()), self.attempt(&mut make, &classify)).await;
             let Some(pause) = retries.pause_after(&attempt) else { return attempt.result };
             sleep(pause).await;
             retries.resume();
@@ -86,6 +92,11 @@ impl<'s> Retries<'s> {
         Self { service, policy, made: 0, began: Instant::now(), follows_quick_failure: false }
     }
 
+    /// Runs a blocking attempt.
+    pub(crate) fn enclose<T>(&self, attempt: impl FnOnce() -> T) -> T {
+        RETRIED.sync_scope(address(self.service.entry()), attempt)
+    }
+
     /// Records the start of a retry.
     pub(crate) fn resume(&mut self) {
         (self.made, self.began) = (self.made + 1, Instant::now());
@@ -98,7 +109,7 @@ impl<'s> Retries<'s> {
             return None;
         }
         if self.follows_quick_failure {
-            self.score(last);
+            score(entry, last.report.as_ref().map_or(Outcome::Timeout, |report| report.outcome));
         }
         if !last.has_failed() || self.made + 1 >= policy.most {
             return None;
@@ -108,7 +119,7 @@ impl<'s> Retries<'s> {
         if deadline::remaining().is_some_and(|time| time <= pause) {
             return None;
         }
-        self.follows_quick_failure = self.is_quick_failure(last);
+        self.follows_quick_failure = last.report.as_ref().is_some_and(|it| is_quick_failure(entry, it, self.began));
         let is_earned = || {
             self.follows_quick_failure
                 && client.page_state(entry) == Some(State::Closed)
@@ -117,27 +128,36 @@ impl<'s> Retries<'s> {
         // The agent paces every attempt of a job.
         (is_job(client.wait()) || last.may_retry && entry.budget().spend() || is_earned()).then_some(pause)
     }
+}
 
-    fn score<T, E>(&self, retry: &Attempt<T, E>) {
-        let mut account = self.service.entry().retry_account();
-        match retry.report.as_ref().map(|report| report.outcome) {
-            Some(Outcome::Success) => account.earned.retry_succeeded(),
-            None | Some(Outcome::Failure | Outcome::Timeout | Outcome::Throttled) => account.earned.retry_failed(),
-            Some(_) => {}
-        }
+/// Earns a call's share of the budget, unless a retry loop around it has done so.
+pub(super) fn earn_once(entry: &ServiceEntry) {
+    if RETRIED.try_get().ok() != Some(address(entry)) {
+        entry.budget().earn();
     }
+}
 
-    /// Returns whether the attempt has failed without a sign of overload.
-    fn is_quick_failure<T, E>(&self, attempt: &Attempt<T, E>) -> bool {
-        let Some(report) = &attempt.report else { return false };
-        let took = report.duration_us.map_or_else(|| self.began.elapsed(), Duration::from_micros);
-        let entry = self.service.entry();
-        report.outcome == Outcome::Failure
-            && attempt.retry_after().is_none()
-            && !matches!(report.kind.as_deref(), Some("http_503" | "grpc_14"))
-            && entry.timeout().is_none_or(|timeout| took <= timeout)
-            && entry.retry_account().is_quick(took)
+fn address(entry: &ServiceEntry) -> usize {
+    std::ptr::from_ref(entry).addr()
+}
+
+/// Records whether the retry of a quick failure has helped.
+pub(super) fn score(entry: &ServiceEntry, retry: Outcome) {
+    match retry {
+        Outcome::Success => entry.retry_account().earned.retry_succeeded(),
+        Outcome::Failure | Outcome::Timeout | Outcome::Throttled => entry.retry_account().earned.retry_failed(),
+        _ => {}
     }
+}
+
+/// Returns whether an attempt has failed without a sign of overload.
+pub(super) fn is_quick_failure(entry: &ServiceEntry, report: &CallReport, began: Instant) -> bool {
+    let took = report.duration_us.map_or_else(|| began.elapsed(), Duration::from_micros);
+    let is_of_overload = |kind: &str| matches!(split_retry_after(kind), ("http_503" | "grpc_14", _) | (_, Some(_)));
+    report.outcome == Outcome::Failure
+        && !report.kind.as_deref().is_some_and(is_of_overload)
+        && entry.timeout().is_none_or(|timeout| took <= timeout)
+        && entry.retry_account().is_quick(took)
 }
 
 #[cfg(test)]

@@ -12,6 +12,7 @@ use crate::counters::LiveCounters;
 use crate::error::AskError;
 use crate::fast_path::entry::ServiceEntry;
 use crate::request::Progress;
+use crate::wire::instances::SecondAttempt;
 use crate::wire::waiting::{WaitMessage, WaitReport};
 use crate::wire::{Delayed, Permit, Pick, Request, Response, Word};
 
@@ -150,6 +151,8 @@ pub(crate) enum WaitNote {
     Report(Box<WaitReport>),
     /// Holds or releases a slot. It is sent in place of the request.
     Slot(Box<WaitMessage>),
+    /// It is also sent in place of the request.
+    SecondAttempt(Box<SecondAttempt>),
 }
 
 /// The recipient of a response.

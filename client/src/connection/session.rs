@@ -35,6 +35,7 @@ use crate::fast_path::liveness::Liveness;
 use crate::fast_path::report_batcher::ReportBatcher;
 use crate::instances::{Balancers, CHOICE_INTERVAL, Link};
 use crate::pool::{Due, Pool, REPORT_INTERVAL};
+use crate::wire::instances::SECOND_ATTEMPTS_SINCE;
 use crate::wire::waiting::{self, WaitMessage};
 use crate::wire::workers;
 use crate::wire::{BatchEntry, ClientCodec, FRAME_MAX, Request, RequestFrame, Response, Verdict, WireError};
@@ -357,6 +358,13 @@ impl Session {
         let frame = RequestFrame { id: self.next_id, request };
         let (knows_waits, knows_slots) = (self.version >= waiting::SINCE, self.version >= waiting::HOLDS_SINCE);
         let encoded = match queued.wait {
+            Some(WaitNote::SecondAttempt(attempt)) => {
+                if self.version >= SECOND_ATTEMPTS_SINCE {
+                    waiting::encode(&WaitMessage::SecondAttempt(*attempt), &mut self.out)
+                        .expect("invariant: a valid name fits in a frame");
+                }
+                return;
+            }
             Some(WaitNote::Slot(message)) => {
                 if knows_slots {
                     waiting::encode(&message, &mut self.out).expect("invariant: a permit's id fits in a frame");

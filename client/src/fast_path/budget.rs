@@ -20,6 +20,10 @@ impl RetryBudget {
         self.0.fetch_update(Ordering::Relaxed, Ordering::Relaxed, more).ok();
     }
 
+    pub(crate) fn has_retry(&self) -> bool {
+        self.0.load(Ordering::Relaxed) >= ATTEMPT
+    }
+
     /// Spends one retry, and returns whether the budget covered it.
     pub(crate) fn spend(&self) -> bool {
         self.0.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(ATTEMPT)).is_ok()

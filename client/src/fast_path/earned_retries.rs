@@ -36,9 +36,13 @@ impl EarnedRetries {
         self.score = self.score.saturating_sub(1);
     }
 
+    pub(crate) fn has_retry(&self, may_retry: bool) -> bool {
+        self.balance >= RETRY && self.run < RUN_MAX && (self.score > 0 || !may_retry)
+    }
+
     /// Takes a retry if one is earned. While the agent allows retries, those of the budget serve as trials.
     pub fn spend(&mut self, may_retry: bool) -> bool {
-        let is_earned = self.balance >= RETRY && self.run < RUN_MAX && (self.score > 0 || !may_retry);
+        let is_earned = self.has_retry(may_retry);
         if is_earned {
             self.balance -= RETRY;
         }

@@ -20,6 +20,7 @@ use tokio::time::Instant;
 use super::budget::RetryBudget;
 use super::failure_run::FailureRun;
 use super::hedging::HedgeDetector;
+use super::lateness::Lateness;
 use super::lineage::Lineage;
 use super::owner::WeakClient;
 use super::page::MappedPage;
@@ -32,6 +33,7 @@ use super::stripes::{Stripes, Sums};
 use super::ticks;
 use super::wait_queue::WaitQueue;
 use crate::agent_loss::LastRejection;
+use crate::cancel;
 use crate::error::Rejected;
 use crate::instances::Balancer;
 use crate::listener::SeenState;
@@ -87,6 +89,8 @@ pub(crate) struct ServiceEntry {
     reported: Mutex<Sums>,
     budget: RetryBudget,
     retry_account: Mutex<RetryAccount>,
+    /// Set by the first repeatable call.
+    lateness: OnceLock<Box<Mutex<Lateness>>>,
     answered: HedgeDetector,
     /// The latencies of the successes that were not slow, and of those that were.
     samples: [Samples; 2],
@@ -158,6 +162,7 @@ impl ServiceEntry {
             reported: Mutex::default(),
             budget: RetryBudget::default(),
             retry_account: Mutex::default(),
+            lateness: OnceLock::new(),
             answered: HedgeDetector::default(),
             samples: Default::default(),
             last_rejection: LastRejection::default(),
@@ -197,6 +202,10 @@ impl ServiceEntry {
         account
     }
 
+    pub(crate) fn lateness(&self) -> MutexGuard<'_, Lateness> {
+        self.lateness.get_or_init(Box::default).lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
     /// Records an outcome that is not among the counted successes.
     pub(crate) fn count_for_retries(&self, call: &CallReport) {
         if matches!(call.outcome, Outcome::Success | Outcome::Failure | Outcome::Timeout | Outcome::Throttled) {
@@ -222,6 +231,10 @@ impl ServiceEntry {
 
     pub(crate) fn wait_queue(&self, wait: Duration) -> &WaitQueue {
         &self.wait_queues.get_or_init(Box::default)[usize::from(is_job(wait))]
+    }
+
+    pub(crate) fn has_waiting_calls(&self) -> bool {
+        self.wait_queues.get().is_some_and(|queues| queues.iter().any(|queue| queue.state().calls > 0))
     }
 
     pub(crate) fn owner(&self) -> &WeakClient {
@@ -492,7 +505,7 @@ impl ServiceEntry {
     /// Returns whether a call dropped after `took` was abandoned, rather than cancelled at once or hedged.
     pub(crate) fn was_abandoned(&self, took: Duration) -> bool {
         // A panic in the caller says nothing about the service.
-        !std::thread::panicking() && self.answered.was_abandoned(Instant::now(), took)
+        !std::thread::panicking() && !cancel::is_cancelling() && self.answered.was_abandoned(Instant::now(), took)
     }
 
     /// Builds the report for a call that the agent issued no permit for.

@@ -74,6 +74,13 @@ struct Instance {
     is_idle: bool,
 }
 
+impl Instance {
+    fn record_failure(&mut self, now: Instant) {
+        self.failures = self.failures.saturating_add(1);
+        self.next_trial = (self.failures >= FAILING_AFTER).then(|| now + TRIAL_INTERVAL);
+    }
+}
+
 #[derive(Debug)]
 pub(crate) struct Table {
     feed: WeightFeed,
@@ -122,8 +129,7 @@ impl Table {
         progress: &Progress,
         has_permit: bool,
     ) -> Next {
-        let (offered, caller) = (offer.instances.len(), offer.caller);
-        self.is_urgent |= self.feed.offer(now, offered);
+        self.is_urgent |= self.feed.offer(now, offer.instances.len());
         if !progress.has_awaited_weights && self.feed.is_worth_awaiting(now) {
             return Next::AwaitWeights;
         } else if !has_permit && !self.feed.guards_any() {
@@ -131,16 +137,43 @@ impl Table {
         }
         self.forget_idle(now);
         let Some(index) = self.pick(now, offer, progress) else { return Next::NoInstance };
-        let name = self.names.at(offer.instances, index, Name::clone);
-        let (is_guarded, is_tracked) = (self.feed.of(&name).is_guarded, self.enter(now, &name));
-        let weights_version = self.feed.version;
-        let mut picked =
-            Picked { index, name, is_guarded, is_tracked, weights_version, caller, offered, started: None };
-        if is_guarded || !has_permit {
+        let mut picked = self.take(now, offer, index);
+        if picked.is_guarded || !has_permit {
             return Next::Acquire(picked);
         }
         self.start(now, &mut picked);
         Next::Run(picked)
+    }
+
+    /// Picks a healthy instance for a second attempt, unless the healthy ones are full.
+    pub(super) fn choose_other<S: AsRef<str>>(
+        &mut self,
+        now: Instant,
+        offer: &Offer<'_, S>,
+        first: &Picked,
+    ) -> Option<Picked> {
+        let Self { feed, names, instances, order, rng, .. } = self;
+        if happens(feed.spread(), rng) {
+            return None;
+        }
+        let at = |index: usize| {
+            names.at(offer.instances, index, |name| match candidate(now, feed, name, instances.get(name)) {
+                of if of.is_failing || *name == first.name => Candidate { weight: 0.0, ..of },
+                of => of,
+            })
+        };
+        let index = match offer.order {
+            Order::Any => better_of_two(order.restart(offer.instances.len()), false, at, rng),
+            Order::Preference => first_usable((0..offer.instances.len()).map(at), rng),
+        }?;
+        Some(self.take(now, offer, index))
+    }
+
+    fn take<S: AsRef<str>>(&mut self, now: Instant, offer: &Offer<'_, S>, index: usize) -> Picked {
+        let name = self.names.at(offer.instances, index, Name::clone);
+        let (is_guarded, is_tracked) = (self.feed.of(&name).is_guarded, self.enter(now, &name));
+        let (weights_version, offered, caller) = (self.feed.version, offer.instances.len(), offer.caller);
+        Picked { index, name, is_guarded, is_tracked, weights_version, caller, offered, started: None }
     }
 
     fn pick<S: AsRef<str>>(&mut self, now: Instant, offer: &Offer<'_, S>, progress: &Progress) -> Option<usize> {
@@ -158,7 +191,7 @@ impl Table {
             return first_usable((0..len).map(|index| at(index, &[])), rng);
         }
         // Avoiding a failed instance would overload the healthy ones too.
-        let is_spread = happens(feed.current.as_ref().map_or(0.0, |current| current.spread), rng);
+        let is_spread = happens(feed.spread(), rng);
         let mut avoided = Vec::new();
         for failed in failures.to_avoid(now, offer.caller) {
             let least = (weigh(failed).weight / 4.0).max(LAST_RESORT);
@@ -220,8 +253,7 @@ impl Table {
                 self.failures.record_answer();
             }
             Outcome::Failure | Outcome::Timeout | Outcome::Throttled => {
-                instance.failures = instance.failures.saturating_add(1);
-                instance.next_trial = (instance.failures >= FAILING_AFTER).then(|| now + TRIAL_INTERVAL);
+                instance.record_failure(now);
                 self.failures.avoid(now, &picked.name, picked.caller);
                 self.failures.record_failure(now, &picked.name, picked.offered);
                 self.is_urgent = true;
@@ -232,6 +264,29 @@ impl Table {
             self.unsent.add(&picked.name, was_overdue, Some(CallReport { duration_us, ..call.clone() }));
             // A policy may count an ignored kind as a failure, and a failure must precede the service's report.
             self.is_urgent |= call.outcome == Outcome::Ignored && call.kind.is_some() || self.unsent.is_filling();
+            self.watch();
+        }
+    }
+
+    /// Counts a call against its instance, because a later attempt has answered first.
+    pub(super) fn record_overtaken(&mut self, now: Instant, picked: &Picked) {
+        let was_on_time = picked.started.is_some_and(|(_, number)| self.on_time.remove(&number).is_some());
+        if was_on_time && self.feed.link == Link::WithWeights {
+            self.unsent.add(&picked.name, false, None);
+        }
+        if let Some(instance) = self.instances.get_mut(&picked.name).filter(|_| self.feed.current.is_none()) {
+            instance.record_failure(now);
+        }
+        self.record_loser(now, picked);
+    }
+
+    /// Ends an attempt that is no longer needed. The agent hears of it only if it was overdue.
+    pub(super) fn record_loser(&mut self, now: Instant, picked: &Picked) {
+        let overdue = picked.started.filter(|(_, number)| !self.on_time.contains_key(number));
+        let call = CallReport::of(Outcome::Cancelled);
+        self.record(now, picked, &call, true);
+        if let Some((began, _)) = overdue.filter(|_| self.feed.link == Link::WithWeights) {
+            self.unsent.add(&picked.name, true, Some(call.took(now - began)));
             self.watch();
         }
     }

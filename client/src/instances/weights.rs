@@ -26,7 +26,7 @@ pub(super) struct Guidance {
 #[derive(Debug, Default)]
 pub(super) struct Snapshot {
     pub(super) slow_after: Option<Duration>,
-    pub(super) spread: f64,
+    spread: f64,
     guards_all: bool,
     guards_some: bool,
     instances: HashMap<String, Guidance>,
@@ -111,6 +111,10 @@ impl WeightFeed {
         let listed = self.current.as_ref().and_then(|current| current.instances.get(name)).copied();
         let guidance = listed.unwrap_or(Guidance { weight: 1.0, is_failing: false, is_guarded: false });
         Guidance { is_guarded: guidance.is_guarded || self.guards_all(), ..guidance }
+    }
+
+    pub(super) fn spread(&self) -> f64 {
+        self.current.as_ref().map_or(0.0, |current| current.spread)
     }
 
     pub(super) fn guards_any(&self) -> bool {

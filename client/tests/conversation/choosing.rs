@@ -1,6 +1,7 @@
 //! Choosing among instances: with weights, with an older agent, and alone.
 
 mod agent;
+mod repeating;
 
 use std::future::ready;
 use std::time::Duration;

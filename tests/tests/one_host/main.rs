@@ -35,6 +35,7 @@ mod permits;
 mod readme;
 mod released_files;
 mod reload;
+mod repeating;
 mod replay;
 mod request_scopes;
 mod runbooks;

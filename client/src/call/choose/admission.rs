@@ -111,8 +111,7 @@ impl<'s> Admission<'s> {
         search: &mut Search<'s>,
         chosen: ChosenCall,
     ) -> Result<Option<Admitted<'s>>, Rejected> {
-        let path = chosen.picked().is_guarded.then(|| format!("{}/{}", self.service.path(), chosen.picked().name));
-        let Some(path) = path.filter(|path| crate::name::fault(path).is_none()) else {
+        let Some(path) = chosen.guarded_path(self.service.path()) else {
             let permit = match search.permit.take() {
                 Some(permit) => permit,
                 None => self.acquire_for_service(search).await?,

@@ -52,6 +52,8 @@ struct Sharing {
     is_handing_over: bool,
     /// Whether an inner guard failed or was refused, which explains a failure of the outer guard.
     has_inner_failure: bool,
+    /// Whether a second attempt has reported the success that the outer guard sees.
+    is_saved: bool,
     /// The consecutive inner calls that failed while the service was restricted.
     restricted_failures: u8,
     /// Set from when an inner call waits until all inner calls have ended.
@@ -189,6 +191,12 @@ impl SharedPermit {
         drop(sharing);
         settle(permit, pending);
         self.outer.iter().for_each(|outer| outer.give_up());
+    }
+
+    /// Records the success of a second attempt, which had its own permit.
+    pub(crate) fn record_saved(&self) {
+        self.sharing().is_saved = true;
+        self.outer.iter().for_each(|outer| outer.record_saved());
     }
 
     /// Returns the lock that orders this guard's waiting calls to one name.
@@ -342,7 +350,7 @@ impl Delegate for Lender {
             pending if sharing.is_lent => return sharing.pending = pending,
             // A rejection has cut the inner call short.
             Some(inner) if inner.outcome == Outcome::Abandoned && call.outcome == Outcome::Cancelled => None,
-            pending => pending.or((!sharing.has_inner_failure).then_some(call)),
+            pending => pending.or((!sharing.has_inner_failure && !sharing.is_saved).then_some(call)),
         };
         let permit = sharing.permit.take();
         drop(sharing);

@@ -35,6 +35,12 @@ impl Ledger {
         Ok(Some(id))
     }
 
+    /// Returns whether the service's calls wait for a worker, or hold all connections of its own pool.
+    pub(crate) fn is_congested(&mut self, entry: &ServiceEntry) -> bool {
+        self.root_of(entry)
+            .is_some_and(|root| root.waiting > 0 || root.connections().is_some_and(|size| root.held >= size))
+    }
+
     /// Returns whether another call may wait.
     pub(crate) fn add_queued(&mut self, entry: &ServiceEntry) -> bool {
         if self.queued_calls >= WAITING_MAX {
