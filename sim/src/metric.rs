@@ -83,6 +83,9 @@ pub const METRICS: &[Metric] = &[
     number("failed_calls"),
     number("timed_out_calls"),
     number("rejected_calls"),
+    // The second attempts of repeatable calls, and those whose success the caller got.
+    number("second_attempts"),
+    Metric { name: "saved_requests", unit: Unit::Number, better: Better::Higher },
     // Rejected calls that would have succeeded. A call with an even chance counts as half.
     number("needless_rejections"),
     // Requested calls without a successful response, for any reason.

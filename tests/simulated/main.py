@@ -42,11 +42,12 @@ def main() -> str | None:
     if not selected:
         parser.error(f"{options.selection} is neither a tier nor a scenario")
     try:
-        listed = known.parse(KNOWN_FAILURES.read_text(encoding="utf-8-sig"), tiers["all"])
+        listed = known.parse(KNOWN_FAILURES.read_text(encoding="utf-8-sig"), [*tiers["all"], *plan.UNREPEATABLE.values()])
     except ValueError as error:
         return f"{KNOWN_FAILURES}: {error}"
 
     results = run_all(options.program, list(dict.fromkeys(selected)))
+    results |= run_all(options.program, plan.follow_ups(results))
     measured = [figure for figure in figures if all(run in results for run in figure.runs)]
     problems = [*known.differences(results, listed), *filter(None, (figure.difference(results) for figure in measured))]
     print(f"== {len(results)} runs, {len(listed.keys() & results)} with known failures; {len(measured)} figures of the README")

@@ -2,10 +2,14 @@
 
 from pathlib import Path
 
-from runs import Run, seeds
+from runs import Result, Run, seeds
 
 # The gate always runs these.
-DRAWN = seeds("systems", 60) + seeds("replicas", 40)
+REPLICAS = seeds("replicas", 40)
+DRAWN = seeds("systems", 60) + REPLICAS
+
+# A seed that draws repeatable calls also runs without them.
+UNREPEATABLE = {run: Run("replicas --set callers.all.repeatable=off", run.seed) for run in REPLICAS}
 
 # Stands for `breaker-sim mutants`. It has one seed, because each survivor is tried again with every seed.
 MUTANTS = Run("mutants")
@@ -24,7 +28,7 @@ SWEEPS = {
 }
 
 # The first seed of these runs twice, and must give the same result.
-REPEATED = {*SWEEPS, "systems", "replicas", "outage", "gossip-dead", "rolling-restart", "flapping", "checks"}
+REPEATED = {*SWEEPS, "systems", "replicas", "outage", "gossip-dead", "rolling-restart", "flapping", "checks", "repeat-stalls"}
 
 # A run's cost grows with the square of its hosts, so the largest scenarios are scaled down.
 HOSTS = {"checks": 20, "slow-callers": 30, "cut-link": 12, "global-outage": 18, "regional-outage": 18}
@@ -77,6 +81,11 @@ def runs_of(name: str) -> list[Run]:
 
 def gate(rotation: int) -> list[Run]:
     return DRAWN + release()[rotation % PARTS :: PARTS]
+
+
+def follow_ups(results: dict[Run, Result]) -> list[Run]:
+    repeating = [run for run, result in results.items() if result.metrics.get("second_attempts") is not None]
+    return [UNREPEATABLE[run] for run in repeating if run in UNREPEATABLE]
 
 
 def is_repeated(run: Run) -> bool:

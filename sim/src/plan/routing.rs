@@ -13,6 +13,8 @@ pub struct Routing {
     pub position: usize,
     /// Set if the library chooses the instance.
     pub choice: Option<Order>,
+    /// Whether the library may make a second attempt on another instance.
+    pub is_repeatable: bool,
     /// The services to try next, in order, each as its instances.
     pub failover: Vec<Vec<String>>,
     pub backoff: Option<Backoff>,

@@ -2,7 +2,8 @@
 //!
 //! One to six hosts call 2 to 24 instances, each a pool of workers. A third of the lists are ordered. Instances are equal,
 //! or differ in speed by up to three times. Most ordered lists have distant backups, and a third of the others have a
-//! distant last instance. In half of the systems, one host makes most of the calls. Nobody retries.
+//! distant last instance. In half of the systems, one host makes most of the calls. Nobody retries. In a third of
+//! the systems, the calls are repeatable.
 //!
 //! The load is that of the busiest instance in the twin, from 5 to 85 %. Queues and timeouts suit it, so the service is
 //! healthy until its faults. The sound instances, or a slower backup, may then be unable to carry all calls.
@@ -35,10 +36,11 @@ pub fn text(draw: Draw) -> String {
     let faults = Faults::draw(rng, &api, start);
     let timeout = api.slowest().max(one_of(rng, [1.0, 2.0, 2.0, 5.0, 30.0]));
     let (declares, busy_share) = (one_of(rng, ["on", "off"]), one_of(rng, [0.0, 0.6]));
+    let repeatable = one_of(&mut StdRng::seed_from_u64(draw.seed ^ REPEATABLE_STREAM), ["on", "off", "off"]);
     let caller = |on: &str, rate: f64| {
         format!(
             "  - {{service: api, hosts: {on}, rate: {rate:.3}/s, timeout: {timeout:.1}s, declares_timeout: {declares}, \
-             choose: {}}}",
+             choose: {}, repeatable: {repeatable}}}",
             if api.is_ordered { "in_order" } else { "on" },
         )
     };
@@ -158,6 +160,9 @@ impl Instance {
 fn mean_factor(spread: f64) -> f64 {
     (spread.powi(2) / 2.0).exp()
 }
+
+/// Gives that draw its own stream.
+const REPEATABLE_STREAM: u64 = 1 << 63;
 
 /// A round trip to the other side of the world.
 const FARTHEST_S: f64 = 0.3;

@@ -13,6 +13,7 @@ mod choice;
 mod earned_retries;
 mod guard;
 mod pool;
+mod repeat;
 mod request;
 mod reserves;
 
@@ -73,6 +74,18 @@ pub(super) struct CallsInFlight {
     pub(super) next: u64,
     /// The waiting calls, by number.
     pub(super) waiting: BTreeMap<u64, oneshot::Sender<Verdict>>,
+}
+
+/// Removes a call from those that wait, also if it is cancelled.
+struct Waiting<'a> {
+    applications: &'a Applications,
+    id: u64,
+}
+
+impl Drop for Waiting<'_> {
+    fn drop(&mut self) {
+        self.applications.lock().waiting.remove(&self.id);
+    }
 }
 
 /// What handles the requests of a stream.
@@ -226,6 +239,7 @@ impl Applications {
         // The number seeds all that happens to a fixed request's call, so it must not depend on other requests.
         let serial = self.world.lock().facts.roster.has_fixed_requests.then(|| rng.random());
         let (id, began) = (self.lock().wait(request.route, serial, waiter), Instant::now());
+        let _waiting = Waiting { applications: self, id };
         let limit = match request.wait {
             Wait::Patient => patience,
             Wait::Impatient(after) => after,
@@ -242,7 +256,6 @@ impl Applications {
             ended = timeout(limit, response) => Some(ended),
             _ = request.cancelled.wait() => None,
         };
-        self.lock().waiting.remove(&id);
         match (ended, request.wait) {
             (Some(Ok(came)), _) => came,
             (Some(Err(_)), Wait::Patient) => Ok(CallResult::Late),

@@ -14,7 +14,7 @@ use crate::plan::{Callers, FaultKind, Mode};
 
 use super::World;
 use super::facts::{CallEvent, WorldEvent};
-use super::ledger::{FailedCall, Reported};
+use super::ledger::{FailedCall, Reported, SecondAttempts};
 use super::roster::PathId;
 use super::scopes;
 use super::truth::Window;
@@ -295,6 +295,17 @@ impl World {
         // Dropping the attempt takes the lock itself.
         drop(state);
         drop(attempt);
+    }
+
+    pub(crate) fn count_second_attempts(&self, count: impl FnOnce(&mut SecondAttempts)) {
+        count(self.lock().facts.ledger.second_attempts.get_or_insert_default());
+    }
+
+    /// Records an attempt that was cancelled, because the other one has ended its call.
+    pub(crate) fn lost_race(&self, host: usize, service: PathId, from: Duration) {
+        let call = Window { from, to: self.now() };
+        self.lock().experience_wait(call, host, service);
+        self.reported(host, service, Reported::Cancelled);
     }
 
     pub(crate) fn mode(&self) -> Mode {

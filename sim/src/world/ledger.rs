@@ -22,6 +22,8 @@ pub(crate) struct Ledger {
     good: BTreeMap<(usize, PathId), VecDeque<Duration>>,
     /// Calls let through because no agent answered.
     pub(crate) unguarded: u64,
+    /// Set by the first repeatable call.
+    pub(crate) second_attempts: Option<SecondAttempts>,
     /// Rejected calls that would have succeeded.
     pub(crate) needless: f64,
     /// Users' requests, by the bin in which they arrived.
@@ -136,6 +138,13 @@ pub(crate) enum Reported {
     Abandoned,
     /// Without a verdict.
     Cancelled,
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct SecondAttempts {
+    pub(crate) made: u64,
+    /// Those whose success the caller got.
+    pub(crate) saved: u64,
 }
 
 impl Ledger {

@@ -142,6 +142,8 @@ impl MetricsCollector {
             ("cost", losses.map(Losses::cost)),
             ("succeeded_calls", Some(facts.ledger.total(|bin| bin.good))),
             ("rejected_calls", Some(facts.ledger.total(|bin| bin.refused))),
+            ("second_attempts", facts.ledger.second_attempts.map(|all| all.made as f64)),
+            ("saved_requests", facts.ledger.second_attempts.map(|all| all.saved as f64)),
             ("needless_rejections", Some(facts.ledger.needless.round())),
             ("pings_per_interval", self.pings.per_interval()),
             ("ping_gap", self.pings.gap()),

@@ -48,8 +48,7 @@ impl State {
     }
 
     pub(crate) fn experience_outcome(&mut self, call: Window, host: usize, service: PathId, outcome: AttemptOutcome) {
-        let took = call.to - call.from;
-        let is_slow = took >= SLOW_MIN && took >= self.facts.roster.response_time(service) * SLOW_FACTOR;
+        let is_slow = self.is_slow(call, service);
         let (began, ended) = (call.from.as_secs(), call.to.as_secs());
         self.experience(began, host, service, |calls| match outcome {
             AttemptOutcome::Good => {
@@ -67,6 +66,22 @@ impl State {
             (began + 1..=ended)
                 .for_each(|second| self.experience(second, host, service, |calls| calls.lingering += 1.0));
         }
+    }
+
+    /// Records a call that was cancelled without an outcome. It may have been slow by then.
+    pub(crate) fn experience_wait(&mut self, call: Window, host: usize, service: PathId) {
+        if self.is_slow(call, service) {
+            self.experience(call.from.as_secs(), host, service, |calls| {
+                calls.suffered += 1.0;
+                calls.slow += 1.0;
+            });
+            (call.from.as_secs() + 1..=call.to.as_secs())
+                .for_each(|second| self.experience(second, host, service, |calls| calls.lingering += 1.0));
+        }
+    }
+
+    fn is_slow(&self, call: Window, service: PathId) -> bool {
+        call.to - call.from >= SLOW_MIN.max(self.facts.roster.response_time(service) * SLOW_FACTOR)
     }
 
     fn experience(&mut self, second: u64, host: usize, service: PathId, count: impl Fn(&mut Calls)) {

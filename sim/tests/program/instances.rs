@@ -45,6 +45,18 @@ fn the_calls_of_a_dead_instance_go_to_all_others_or_to_the_first_backup() {
 }
 
 #[test]
+fn a_second_attempt_saves_a_hanging_call_and_its_loser_returns_the_worker() {
+    let output =
+        run("name: shop\nduration: 20s\nhosts: 1\nservices: {api: {instances: 3, workers: 60, latency: 20ms}}\n\
+         applications: {web: {workers: 16, users: {rate: 50/s, timeout: 2s}, \
+         calls: [{service: api, timeout: 30s, choose: on, repeatable: on}]}}\n\
+         faults: [{at: 2s, service_errors: {service: api, rate: 3%}, mode: hang}]");
+    let outcome: Value = serde_json::from_slice(&output.stdout).unwrap();
+    let [saved, lost] = ["saved_requests", "lost_requests"].map(|name| outcome["metrics"][name].as_f64().unwrap());
+    assert!(saved > 16.0 && lost < 5.0, "{saved} {lost}");
+}
+
+#[test]
 fn a_404_loses_its_request_without_failing_and_an_unused_backup_may_have_a_fault() {
     let output = judged("1000%", "{at: 2s, not_found: api}");
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));

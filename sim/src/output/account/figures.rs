@@ -39,6 +39,8 @@ pub const GROUPS: &[(&str, &[Figure])] = &[
             unless_zero("timed_out_calls", "failed by timing out", CALLS),
             always("rejected_calls", "rejected", CALLS),
             unless_zero("needless_rejections", "rejected, but would have succeeded", CALLS),
+            always("second_attempts", "second attempts", CALLS),
+            always("saved_requests", "saved by a second attempt", Form::Count("request")),
         ],
     ),
     (

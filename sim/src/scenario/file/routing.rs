@@ -6,12 +6,12 @@ use breaker_agent::config::yaml::tree::quoted;
 use breaker_client::instances::Order;
 
 use super::hosts::{Endpoints, items};
-use super::scalar::{plain_duration, text, unknown, word};
+use super::scalar::{plain_duration, switch, text, unknown, word};
 use crate::plan::pattern::Pattern;
 use crate::plan::routing::{Backoff, Routing};
 use crate::plan::{Callers, Scenario};
 
-pub(super) const KEYS: [&str; 3] = ["backoff", "choose", "failover"];
+pub(super) const KEYS: [&str; 4] = ["backoff", "choose", "failover", "repeatable"];
 
 /// `retries` is the caller's, or `None` if that is invalid.
 pub(super) fn read(
@@ -23,7 +23,14 @@ pub(super) fn read(
     let backoff = section.found("backoff").map_or(Some(None), |found| backoff(&found, retries, findings).map(Some));
     let failover = section.found("failover").map_or(Some(Vec::new()), |found| failover(&found, endpoints, findings));
     let choice = section.found("choose").map_or(Some(None), |found| choice(&found, findings));
-    Some(Routing { choice: choice?, failover: failover?, backoff: backoff?, ..Routing::default() })
+    let is_repeatable = section.found("repeatable").map_or(Some(false), |found| repeatable(&found, choice?, findings));
+    Some(Routing {
+        choice: choice?,
+        is_repeatable: is_repeatable?,
+        failover: failover?,
+        backoff: backoff?,
+        ..Routing::default()
+    })
 }
 
 fn choice(found: &Found<'_>, findings: &mut Findings) -> Option<Option<Order>> {
@@ -33,6 +40,15 @@ fn choice(found: &Found<'_>, findings: &mut Findings) -> Option<Option<Order>> {
         "off" => Some(None),
         _ => None,
     })
+}
+
+fn repeatable(found: &Found<'_>, choice: Option<Order>, findings: &mut Findings) -> Option<bool> {
+    let is_repeatable = switch(found, findings)?;
+    if is_repeatable && choice.is_none() {
+        found.complain(findings, "expected choose: on or in_order, because only a choice is repeated");
+        return None;
+    }
+    Some(is_repeatable)
 }
 
 fn backoff(found: &Found<'_>, retries: Option<usize>, findings: &mut Findings) -> Option<Backoff> {

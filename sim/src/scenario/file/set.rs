@@ -3,6 +3,7 @@
 //! Examples: `agent.gossip.interval=200ms`, `services.payments.capacity=100/s`, `faults.0.at=10s`. A value is YAML, so
 //! it can be a map or a list. It is inserted before the tree is read, so it is validated like the file, unknown keys
 //! included. Names of services and zones must already exist; otherwise a typo would add a new one.
+//! In place of an index, `all` stands for every item of a list.
 
 use std::fmt;
 use std::str::FromStr;
@@ -101,6 +102,9 @@ fn put(node: &mut Node, path: KeyPath<'_>, value: Node) -> Result<(), String> {
         }
         Value::List(items) => {
             let (index, rest) = path.rest.split_once('.').unwrap_or((path.rest, ""));
+            if index == "all" && !items.is_empty() {
+                return items.iter_mut().try_for_each(|item| descend(item, KeyPath { rest, ..path }, value.clone()));
+            }
             let count = items.len();
             let item = index.parse().ok().and_then(|index: usize| items.get_mut(index));
             let item = item.ok_or_else(|| format!("{}: {above} has {count} items, counted from 0", path.whole))?;

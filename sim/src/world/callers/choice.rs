@@ -2,14 +2,15 @@
 
 use std::io;
 
-use breaker_client::Service;
 use breaker_client::instances::{Offer, Order};
+use breaker_client::{RepeatableCall, Service};
 use rand::RngExt;
 use rand::rngs::StdRng;
 use tokio::time::Instant;
 
 use super::guard::Pass;
-use super::{Applications, CallResult, Request};
+use super::repeat::Attempts;
+use super::{Applications, CallResult, Request, Wait};
 
 /// The choice of one call and its retries.
 pub(super) struct Choice {
@@ -47,7 +48,13 @@ impl Applications {
         let names: Vec<_> = instances.iter().map(|path| &path[guarded.name.len() + 1..]).collect();
         let offer = Offer { instances: &names, order: choice.order, caller: choice.caller };
         let asked = self.world.ask(self.host, guarded.service);
-        match choice.service.acquire_among(&offer, self.options(request, guarded)).await {
+        let options = self.options(request, guarded);
+        match choice.service.acquire_among(&offer, options).await {
+            Ok((permit, chosen)) if request.callers.routing.is_repeatable && request.wait != Wait::QuietStream => {
+                let call = RepeatableCall::begin(&choice.service, &offer, options, &permit, &chosen);
+                let attempts = Attempts { applications: self, request, guarded, instances, caller: choice.caller };
+                Box::pin(attempts.race(call, asked, permit, chosen, rng)).await
+            }
             Ok((permit, chosen)) => {
                 let to = self.destination(instances[chosen.index()])?;
                 let asked = self.world.attribute(asked, to.service);

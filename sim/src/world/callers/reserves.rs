@@ -62,10 +62,7 @@ impl<'a> Reserves<'a> {
         self.changed.notify_waiters();
         let mut has_waited = false;
         loop {
-            let admission =
-                self.update(service, |reserve, of, usage| reserve.admit(&mut of.endpoint, self.start.elapsed(), usage));
-            let admission = if self.link.is_reserve_enforced(service) { admission } else { Admission::Allow };
-            self.count(service, State::InFlight, (admission == Admission::Allow).into());
+            let admission = self.admit(service);
             self.report(service, admission == Admission::Reject);
             if has_waited && admission == Admission::Allow && scopes::current().is_some() {
                 // The other calls of its request may follow.
@@ -77,6 +74,21 @@ impl<'a> Reserves<'a> {
             self.count(service, State::Waiting, -1);
             has_waited = true;
         }
+    }
+
+    /// Takes a worker only if that needs no wait. A refusal is not counted.
+    pub(super) fn try_take(&self, service: &str) -> bool {
+        let admission = self.admit(service);
+        self.report(service, false);
+        admission == Admission::Allow
+    }
+
+    fn admit(&self, service: &str) -> Admission {
+        let admission =
+            self.update(service, |reserve, of, usage| reserve.admit(&mut of.endpoint, self.start.elapsed(), usage));
+        let admission = if self.link.is_reserve_enforced(service) { admission } else { Admission::Allow };
+        self.count(service, State::InFlight, (admission == Admission::Allow).into());
+        admission
     }
 
     pub(super) fn record_sent(&self, service: &str) {

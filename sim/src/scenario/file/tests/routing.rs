@@ -43,6 +43,7 @@ fn an_invalid_route_has_one_error_that_says_what_to_write() {
         ("instances: {a: {size: 2}, b: {}}", "", "expected speed or distance"),
         ("", "choose: on", "expected instances of 'main' to choose from"),
         ("instances: 2", "choose: best", "expected on, in_order or off"),
+        ("instances: 2", "repeatable: on", "expected choose: on or in_order"),
         ("", "failover: main", "expected another service than 'main'"),
         ("", "failover: spar", "there is no service 'spar'"),
         ("", "backoff: 1s", "expected retries of 1 or more"),
