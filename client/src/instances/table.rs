@@ -57,6 +57,8 @@ pub(crate) struct Picked {
     pub(crate) name: Name,
     /// Whether it needs the permit of its own breaker.
     pub(crate) is_guarded: bool,
+    /// Whether an ordered list has left it. Only an answer brings its calls back, so this one is never late.
+    pub(crate) is_trial: bool,
     is_tracked: bool,
     weights_version: u64,
     caller: u64,
@@ -173,7 +175,9 @@ impl Table {
         let name = self.names.at(offer.instances, index, Name::clone);
         let (is_guarded, is_tracked) = (self.feed.of(&name).is_guarded, self.enter(now, &name));
         let (weights_version, offered, caller) = (self.feed.version, offer.instances.len(), offer.caller);
-        Picked { index, name, is_guarded, is_tracked, weights_version, caller, offered, started: None }
+        let is_trial =
+            offer.order == Order::Preference && candidate(now, &self.feed, &name, self.instances.get(&name)).is_failing;
+        Picked { index, name, is_guarded, is_trial, is_tracked, weights_version, caller, offered, started: None }
     }
 
     fn pick<S: AsRef<str>>(&mut self, now: Instant, offer: &Offer<'_, S>, progress: &Progress) -> Option<usize> {

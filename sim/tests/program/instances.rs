@@ -45,6 +45,17 @@ fn the_calls_of_a_dead_instance_go_to_all_others_or_to_the_first_backup() {
 }
 
 #[test]
+fn a_repaired_primary_gets_its_repeatable_calls_back_although_its_backup_is_quicker() {
+    let output = run("name: shop\nduration: 60s\nhosts: 1\n\
+         services: {api: {workers: 60, latency: 20ms, instances: {a: {distance: 150ms}, b: {}}}}\n\
+         callers: [{service: api, rate: 20/s, timeout: 1s, choose: in_order, repeatable: on}]\n\
+         faults: [{at: 2s, for: 10s, service_down: api/a, mode: hang}]");
+    let outcome: Value = serde_json::from_slice(&output.stdout).unwrap();
+    let primary = &outcome["callers"]["services"][0];
+    assert!(primary["failed"].as_u64() > Some(0) && primary["succeeded"].as_u64() > Some(400), "{primary}");
+}
+
+#[test]
 fn a_second_attempt_saves_a_hanging_call_and_its_loser_returns_the_worker() {
     let output =
         run("name: shop\nduration: 20s\nhosts: 1\nservices: {api: {instances: 3, workers: 60, latency: 20ms}}\n\

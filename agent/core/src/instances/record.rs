@@ -33,8 +33,8 @@ pub(super) struct Record {
     /// Since its latest answer: the failed calls, and the overdue ones with the time of the first.
     pub(super) failures: u32,
     overdue: Option<(u32, MonoTime)>,
-    /// Whether one of those was overtaken. Alone, it is no sign of a hang, because it has not waited long.
-    was_overtaken: bool,
+    /// The calls since then that were overtaken during a hang.
+    overtaken: u32,
     pub(super) latest_overdue_at: MonoTime,
     pub(super) answered_at: MonoTime,
     waiting: Waiting,
@@ -62,18 +62,21 @@ impl Record {
                 let (overdue, _) = self.overdue.get_or_insert((0, now));
                 (*overdue, self.latest_overdue_at) = (overdue.saturating_add(calls), now);
             }
-            Observation::Overtaken => self.was_overtaken = self.overdue.is_some(),
+            Observation::Overtaken => {
+                // It has not waited long enough to show a hang. But it must not end one that other calls have shown.
+                if self.hung(now, Duration::ZERO).is_some() {
+                    self.overtaken = self.overtaken.saturating_add(calls);
+                }
+                self.end_overdue(calls);
+            }
             Observation::Failed { was_overdue } => {
-                self.overdue.take_if(|(overdue, _)| {
-                    *overdue = overdue.saturating_sub(if was_overdue { calls } else { 0 });
-                    *overdue == 0
-                });
+                self.end_overdue(if was_overdue { calls } else { 0 });
                 (self.failed_at, self.answers_since) = (Some(now), 0);
                 self.failures = self.failures.saturating_add(calls);
             }
             Observation::Answered { took, is_ignored, .. } => {
                 (self.failures, self.overdue, self.answers_since) = (0, None, self.answers_since.saturating_add(calls));
-                (self.answered_at, self.was_overtaken) = (now, false);
+                (self.answered_at, self.overtaken) = (now, 0);
                 self.failed_at.take_if(|_| self.answers_since >= ANSWERS_TO_CLEAR);
                 if let Some(took) = took {
                     self.latencies.truncate(LATENCIES - 1);
@@ -87,7 +90,9 @@ impl Record {
     /// The calls that have failed or hung since its latest answer. A long silence counts as more.
     pub(super) fn run(&self, now: MonoTime, slow_after: Duration) -> u32 {
         let hung = self.hung(now, slow_after).map_or(0, |(calls, _)| calls);
-        self.failures.saturating_add(hung.max(self.silence(now, now, slow_after).unwrap_or_default() as u32))
+        self.failures
+            .saturating_add(self.overtaken)
+            .saturating_add(hung.max(self.silence(now, now, slow_after).unwrap_or_default() as u32))
     }
 
     /// Notes whether its overdue calls hang. Those of a slow instance end as its earlier answers did.
@@ -113,7 +118,7 @@ impl Record {
 
     /// Whether several calls have failed or are overdue since its latest answer.
     pub(super) fn is_unanswered(&self) -> bool {
-        self.failures.saturating_add(self.overdue.map_or(0, |(calls, _)| calls)) > 1
+        self.failures.saturating_add(self.overtaken).saturating_add(self.overdue.map_or(0, |(calls, _)| calls)) > 1
     }
 
     /// The fewest slow calls that its silence stands for. A balancer avoids an instance at which its calls hang, so no
@@ -126,9 +131,14 @@ impl Record {
     }
 
     fn hung(&self, now: MonoTime, slow_after: Duration) -> Option<(u32, MonoTime)> {
-        self.overdue.filter(|(calls, since)| {
-            *calls > u32::from(self.was_overtaken) && now.since(*since) >= slow_after.max(HUNG_AFTER)
-        })
+        self.overdue.filter(|(_, since)| now.since(*since) >= slow_after.max(HUNG_AFTER))
+    }
+
+    fn end_overdue(&mut self, calls: u32) {
+        self.overdue.take_if(|(overdue, _)| {
+            *overdue = overdue.saturating_sub(calls);
+            *overdue == 0
+        });
     }
 
     /// Whether its recent answers include a success. Ignored ones alone may have skipped the work.

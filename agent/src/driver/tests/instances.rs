@@ -44,7 +44,7 @@ fn a_dead_instance_loses_its_weight_and_only_all_instances_trip_the_service() {
 
 #[test]
 fn overtaken_calls_reduce_a_weight_unless_there_is_only_one() {
-    for (calls, reduced) in [(1, 0), (3, 1)] {
+    for (calls, reduced) in [(1, 0), (6, 1)] {
         let mut stand = Stand::new();
         let client = stand.connect(Some(USER));
         stand.weights(&client);
@@ -55,7 +55,7 @@ fn overtaken_calls_reduce_a_weight_unless_there_is_only_one() {
             assert_eq!(stand.weights(&client).len(), reduced);
         }
         let weights = stand.driver.instances.of(S).unwrap().weights();
-        assert!(weights.values().all(|of| of.calls.failed == 0.0), "{weights:?}");
+        assert!(weights.values().all(|of| of.calls.failed == 0.0 && !of.is_failing), "{weights:?}");
     }
 }
 

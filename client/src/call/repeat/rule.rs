@@ -29,6 +29,7 @@ pub struct RepeatableCall<'c, S> {
     until: Option<Instant>,
     may_retry: bool,
     is_probe: bool,
+    is_trial: bool,
     is_blocking: bool,
     /// Why and when the second attempt started.
     second: OnceLock<(Cause, Instant)>,
@@ -65,6 +66,7 @@ impl<'c, S: AsRef<str>> RepeatableCall<'c, S> {
             until: deadline::limit(None).map(|limit| began + limit),
             may_retry,
             is_probe: permit.is_local_probe() || !may_retry && is_recovering(),
+            is_trial: chosen.picked().is_trial,
             is_blocking: false,
             second: OnceLock::new(),
             is_saved: false.into(),
@@ -79,7 +81,8 @@ impl<'c, S: AsRef<str>> RepeatableCall<'c, S> {
     }
 
     pub(super) fn late_after(&self) -> Option<Duration> {
-        self.service.entry().lateness().late_after().filter(|_| !self.is_blocking && self.offer.instances.len() > 1)
+        let can_be_late = !self.is_blocking && !self.is_trial && self.offer.instances.len() > 1;
+        self.service.entry().lateness().late_after().filter(|_| can_be_late)
     }
 
     pub(super) fn has_second(&self) -> bool {
