@@ -26,8 +26,9 @@ func (s *Service) Repeatable() *Service {
 }
 
 type choiceRepeater[T any] struct {
-	first *choice
-	call  func(context.Context, string) (T, error)
+	first   *choice
+	call    func(context.Context, string) (T, error)
+	isTrial bool // It is never late, or a repaired instance that is slower than its backup could not recover.
 }
 
 func repeatChoice[T any](ctx context.Context, c *choice, call func(context.Context, string) (T, error)) (result T, err error) {
@@ -35,13 +36,22 @@ func repeatChoice[T any](ctx context.Context, c *choice, call func(context.Conte
 	if err != nil {
 		return result, err
 	}
-	r := choiceRepeater[T]{c, call}
-	return repeat(ctx, c.service, r.attemptWith(permit), repeater[T]{r.findPlace, r.attemptWith})
+	r := choiceRepeater[T]{first: c, call: call}
+	first := r.attemptWith(permit)
+	r.isTrial = c.isOrdered && c.hasFailingInstance()
+	return repeat(ctx, c.service, first, repeater[T]{r.findPlace, r.attemptWith})
+}
+
+func (c *choice) hasFailingInstance() bool {
+	c.table.mutex.Lock()
+	defer c.table.mutex.Unlock()
+	w := c.table.currentWeights()
+	return w.of(c.instance.name).isFailing || w.isLocal && c.instance.failures >= failingAfter
 }
 
 func (r choiceRepeater[T]) findPlace(isLate bool) (*choice, bool) {
 	c := r.first
-	if isLate && !c.awaitsAnswer() {
+	if isLate && (r.isTrial || !c.awaitsAnswer()) {
 		return nil, false
 	}
 	other := &choice{caller: c.caller, service: c.service, table: c.table, isOrdered: c.isOrdered, rival: c.instance}

@@ -185,6 +185,15 @@ func TestRepeatForLatenessStopsUnlessItWins(t *testing.T) {
 	expectText(t, fmt.Sprint(strings.Count(r.lines("chosen"), "b ")), "1")
 }
 
+func TestRepeatNeverFindsTrialLate(t *testing.T) {
+	r := newRepeating(t, func(p *testkit.Policy) { p.Weights = "weight api a 1000000 1 0\n" + equalWeights })
+	r.warmed = len(anyOf(r.api, "ww", "", 10)) // A longer list would renew the weights during the trial's pick.
+	slow := func(context.Context) (string, error) { time.Sleep(200 * time.Millisecond); return "a", nil }
+	expectText(t, resultOf(r.api, slow, bAnswers), "a")
+	expectText(t, resultOf(r.api, aFails, bAnswers), "b")
+	r.expect("failure success success", "failed 1")
+}
+
 func TestRepeatCancelsLoserThroughOtherGuards(t *testing.T) {
 	for _, hasInnerGuard := range []bool{false, true} {
 		r, begun := newRepeating(t).warm(), make(chan struct{})
