@@ -59,7 +59,8 @@ final class AsyncRepeat<T> {
     result = Futures.like(firstResult);
     result.whenComplete((value, error) -> finish(new Ending<>(Source.CALLER, value, error)));
     firstResult.whenComplete(this::endFirst);
-    begun.thenRun(() -> askAt(call.lateness.lateNanos()));
+    // A trial is never late, or a repaired instance that is slower than its backup could not recover.
+    begun.thenRun(() -> askAt(call.first.choice.isTrial ? 0 : call.lateness.lateNanos()));
     return result;
   }
 

@@ -22,6 +22,9 @@ final class Choice {
   /** Null unless the call is repeatable. */
   CallAttempt attempt;
 
+  /** Whether a repeatable call began on a failing entry of an ordered list. */
+  boolean isTrial;
+
   private final Service service;
   private final Balancer balancer;
   private final Balancer.LastFailure ofCaller;
@@ -144,6 +147,7 @@ final class Choice {
       Pick fresh = pick.isGuarded() || now - pick.time() < FRESH_NANOS ? null : pickNext(now, true);
       pick = fresh == null ? pick : fresh;
       start(pick.instance(), now);
+      isTrial = isOrdered && attempt != null && offer(now).weightOf(pick.instance()).isFailing();
     }
     if (pick.isGuarded()) {
       service.agent.noteEndpointCall(service);

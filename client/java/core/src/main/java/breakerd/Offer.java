@@ -112,7 +112,7 @@ final class Offer implements Picker.Candidates {
     return instance.endpoint != null && (weight.isGuarded() || weight.value() == 0 || copy != null && copy.guardsAll());
   }
 
-  private Weight weightOf(Instance instance) {
+  Weight weightOf(Instance instance) {
     Weight weight = copy == null ? ownWeightOf(instance) : copy.weights().getOrDefault(instance.name, Weight.FULL);
     boolean isExcluded = excluded.contains(instance.name) || excludesFailing && weight.isFailing();
     return isExcluded || excludesGuarded && isGuarded(instance, weight) ? Weight.REJECTING : weight;

@@ -220,6 +220,20 @@ class RepeatTest {
   }
 
   @Test
+  void trialsOfFailingEntriesAreRepeatedOnlyAfterFailure() throws Exception {
+    connect(6, 9);
+    agent.weights = "weight pay a 1000000 1 0\n" + EQUAL;
+    learnLatency();
+    second.complete("b");
+    final CompletableFuture<Object> result = pay.chooseInOrderAsync(ALL, this::pending);
+    await(() -> !called.isEmpty());
+    Thread.sleep(200);
+    assertEquals(List.of("a"), called);
+    first.completeExceptionally(new ConnectException());
+    assertEquals("b", result.get());
+  }
+
+  @Test
   void jobsSpendBothBudgets() throws IOException {
     connect(6, 9);
     assertEquals("b", callInOrder(pay.withWait(LONG)));
