@@ -178,6 +178,16 @@ test("a second attempt needs another usable instance, and no spreading", async (
   assert.equal(await call([refuse, echo], described), "lost a");
 });
 
+test("the trial of a failing entry is never late, unlike an earlier call", async (context) => {
+  const weights = "weight pay a 1000000 1 0\nweights pay 0 0 0";
+  const { call, push, repeats } = await start(context, { weights, isTaught: true });
+  assert.deepEqual([await call([() => sleep(100, "a"), echo]), await call([refuse, echo])], ["a", "b"]);
+  // Spreading denies a second attempt until the entry is failing.
+  await push("weights pay 0 0 1000000");
+  assert.equal(await call([() => push(weights).then(hang), echo]), "b");
+  assert.deepEqual(await repeats(), ["failed 1", "late 1"]);
+});
+
 test("second attempts share the retry budget and earn none, also in a job", async (context) => {
   for (const [waitMs, retries] of [
     [0, 3],

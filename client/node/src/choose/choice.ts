@@ -19,6 +19,8 @@ const POOL_CODES = ["pool_full", "calls_overdue"];
 export class Choice {
   /** The name of the guard, unless the instance needs its own. An outer guard can make it deeper than the service's. */
   guard: string;
+  /** Whether the call began on a failing entry of an ordered list. */
+  isTrial = false;
   private failedForProcess: Instance | undefined;
   private rejecting: Set<string> | undefined;
   private picked: Picked | undefined;
@@ -105,6 +107,7 @@ export class Choice {
     const now = performance.now();
     const { entry, instance } = first.endpoint || now - first.at < FRESH_MS ? first : (this.pick(now, true) ?? first);
     this.start(instance, now);
+    this.isTrial = this.isOrdered && balancer.weightOf(instance, now).isFailing;
     if (first.endpoint && !this.tried) balancer.endpoints.noteEndpointCall?.(balancer.service);
     return entry;
   }

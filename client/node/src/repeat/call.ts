@@ -134,7 +134,8 @@ class RepeatableCall<T> {
   }
 
   private async onLate(lateMs: number): Promise<void> {
-    if (!this.awaitsOnlyFirst) return;
+    // A trial is never late, or a repaired instance that is slower than its backup could not recover.
+    if (!this.awaitsOnlyFirst || this.first.contender.permit.choice?.isTrial) return;
     await this.ask("late");
     this.askWhenLate(2 * lateMs);
     // These timers never end, so they must not keep the process alive.
