@@ -37,6 +37,10 @@ class Picker:
         """Returns whether to forgo a second attempt, because the healthy instances are full."""
         return _random.random() < self.weights.spread
 
+    def is_trial(self, instance: Instance) -> bool:
+        """Returns whether a call that has just begun tries a failing entry of an ordered list."""
+        return self._is_ordered and self.standing(instance).is_failing
+
     def standing(self, instance: Instance) -> Standing:
         """Returns the agent's judgement, or else that of the process."""
         standing = self.weights.standings.get(instance.name, HEALTHY)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import functools
 import inspect
+import math
 from typing import Any, cast
 
 from .answers import Unstarted, awaited, followed
@@ -66,7 +67,11 @@ class RepeatableChoice(Choice):
             _copy_verdict(call, verdict)
 
     def _repetition(self) -> Repetition:
-        return Repetition(cast(RepeatingClient, self._client), self.path, self._elsewhere)
+        call = Repetition(cast(RepeatingClient, self._client), self.path, self._elsewhere)
+        if self._picker.is_trial(self._instance):
+            # Otherwise a repaired instance that is slower than its backup could not recover.
+            call.late_after = math.inf
+        return call
 
     def _repeat(self, call: Repetition, permit: Permit) -> Any:
         first = call.begin(permit, functools.partial(self._call, self._instance))

@@ -15,7 +15,7 @@ import httpx
 import tenacity
 
 import breakerd
-from breakerd import lateness, weights, wire
+from breakerd import instances, lateness, weights, wire
 from breakerd.results import CANCELLED
 from breakerd.testing import FakeClient
 
@@ -145,6 +145,16 @@ class Asyncio(RepeatStage):
             self.assertEqual(self.finish(self.race, function), "b")
         self.assertEqual(self.fake.outcomes("pay"), [SUCCESS] * 5)
         self.assertEqual(self.pay.choose_in_order(ALL, str), "b")
+
+    def test_the_trial_of_a_failing_entry_is_never_late(self):
+        for _ in range(5):
+            self.choose(OSError(), "ok")
+        primary = self.fake._instances_of("pay").get("a")
+        self.called.clear()
+        primary.used_at -= instances.TRIAL_INTERVAL
+        self.assertEqual(self.choose(OSError(), "ok"), "ok")
+        primary.used_at -= instances.TRIAL_INTERVAL
+        self.assertEqual((self.finish(self.race, self.slow), self.called), ("a", ["a", "b", "a"]))
 
     def test_the_loser_counts_in_no_inner_or_outer_guard(self):
         inner = self.pay.guard(self.fake.service("host").guard(self.frozen))
