@@ -46,6 +46,7 @@ pub fn list(
         if let Some((calls, at)) = siblings.latest_failures(name) {
             (row.failures_in_a_row, row.failed_ago_ms) = (calls, Some(millis(now.since(at))));
         }
+        row.overtaken_ago_ms = siblings.overtaken_at(name).map(|at| millis(now.since(at)));
         if is_forced_open(name) {
             (row.is_forced_open, row.weight_ppm) = (true, 0);
         }

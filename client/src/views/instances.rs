@@ -80,6 +80,8 @@ pub struct CalledInstance {
     pub failures_in_a_row: u32,
     /// The age of the last of them.
     pub failed_ago_ms: Option<u64>,
+    /// How long ago a second attempt overtook a call to it, unless it has answered since.
+    pub overtaken_ago_ms: Option<u64>,
     /// Whether an operator has taken it out.
     pub is_forced_open: bool,
 }
@@ -91,6 +93,7 @@ impl CalledInstance {
         Some(match self.failures_in_a_row {
             _ if self.is_forced_open => "forced open".to_owned(),
             _ if self.is_outlier => "outlier".to_owned(),
+            0 => format!("last call was late, {} ago", brief(self.overtaken_ago_ms?)),
             1 => format!("last call failed, {} ago", brief(self.failed_ago_ms?)),
             calls => format!("last {calls} calls failed, {} ago", brief(self.failed_ago_ms?)),
         })

@@ -113,6 +113,8 @@ fn views_name_an_instance_that_was_left_after_one_failure_or_forced_open() {
     assert!(explained().contains("Instance b on this host: last call failed, "), "{}", explained());
     send(&agent, &calls("b", "success", 1));
     assert!(!explained().contains("Instance b"), "{}", explained());
+    send(&agent, "overdue\tpay\ta\t1\nchosen\tpay\ta\t1\t1\tcancelled\t50000\n");
+    assert!(explained().contains("Instance a on this host: last call was late, "), "{}", explained());
     agent.ctl(&["force-open", "pay/b", "--for", "1m"]).well();
     assert!(explained().contains("Instance b on this host: forced open."), "{}", explained());
     assert_eq!(agent.http_socket().get("/v1/instances?service=pay").send().json()["listed"][1]["weight_ppm"], 0);

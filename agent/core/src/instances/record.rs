@@ -35,6 +35,8 @@ pub(super) struct Record {
     overdue: Option<(u32, MonoTime)>,
     /// The calls since then that were overtaken during a hang.
     overtaken: u32,
+    /// When any call was last overtaken since then.
+    pub(super) overtaken_at: Option<MonoTime>,
     pub(super) latest_overdue_at: MonoTime,
     pub(super) answered_at: MonoTime,
     waiting: Waiting,
@@ -68,6 +70,7 @@ impl Record {
                     self.overtaken = self.overtaken.saturating_add(calls);
                 }
                 self.end_overdue(calls);
+                self.overtaken_at = Some(now);
             }
             Observation::Failed { was_overdue } => {
                 self.end_overdue(if was_overdue { calls } else { 0 });
@@ -76,7 +79,7 @@ impl Record {
             }
             Observation::Answered { took, is_ignored, .. } => {
                 (self.failures, self.overdue, self.answers_since) = (0, None, self.answers_since.saturating_add(calls));
-                (self.answered_at, self.overtaken) = (now, 0);
+                (self.answered_at, self.overtaken, self.overtaken_at) = (now, 0, None);
                 self.failed_at.take_if(|_| self.answers_since >= ANSWERS_TO_CLEAR);
                 if let Some(took) = took {
                     self.latencies.truncate(LATENCIES - 1);

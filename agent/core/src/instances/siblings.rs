@@ -63,6 +63,11 @@ impl Siblings {
         Some((record.failures, record.failed_at?))
     }
 
+    /// When a second attempt last overtook a call to an instance, unless that has answered since.
+    pub fn overtaken_at(&self, instance: &str) -> Option<MonoTime> {
+        self.records.get(instance)?.overtaken_at
+    }
+
     /// The number of instances in use: as a balancer has stated it, or else those that were recently called.
     pub fn in_use(&self, now: MonoTime) -> usize {
         let is_used =

@@ -39,11 +39,12 @@ function reducedRow({ service, instance, weight_ppm, share_ppm, hosts, is_applie
 }
 
 /** @param {CalledInstance} called */
-function status({ is_forced_open, is_outlier, failures_in_a_row, failed_ago_ms }) {
+function status({ is_forced_open, is_outlier, failures_in_a_row, failed_ago_ms, overtaken_ago_ms }) {
   if (is_forced_open) return element("span.badge.overridden", "forced open");
   if (is_outlier) return element("span.badge.degraded", "outlier");
   const calls = failures_in_a_row === 1 ? "call" : plural(failures_in_a_row, "call");
-  return failed_ago_ms !== null && element("span.badge.degraded", `last ${calls} failed, ${duration(failed_ago_ms)} ago`);
+  if (failed_ago_ms !== null) return element("span.badge.degraded", `last ${calls} failed, ${duration(failed_ago_ms)} ago`);
+  return overtaken_ago_ms !== null && element("span.badge.degraded", `last call was late, ${duration(overtaken_ago_ms)} ago`);
 }
 
 /** @param {CalledInstance} called */

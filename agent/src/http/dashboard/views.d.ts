@@ -48,6 +48,7 @@ export interface CalledInstance {
   is_forced_open: boolean;
   failures_in_a_row: number;
   failed_ago_ms: number | null;
+  overtaken_ago_ms: number | null;
   share_ppm: number;
   weight_ppm: number;
   calls: BadCalls;
