@@ -1,4 +1,5 @@
-//! Decides whether a call may go ahead. Every rule by which the agent rejects, delays or paces a call is in `LIMITS`.
+//! Decides whether a call may go ahead. Every rule by which the agent rejects, delays or paces a call is in `LIMITS`,
+//! except for the reserve of a pool that several processes share, which the driver applies first.
 //!
 //! A limit says whether it refuses a call, and `enforcement` says whether that refusal applies. `outlook` derives from the
 //! same list what clients may decide alone, and `discount` lists the failures that do not count. The state of each
