@@ -234,6 +234,7 @@ fn bounds_of_expect_have_the_units_of_their_metrics() {
         all_protected, alert_p99, false_opens, converged_within, probes, overshoot, overload_seconds, \
         queue_delay_max, collapse_seconds, brownout_goodput, recovered, oracle_recovered, recovered_excess, \
         lost_demand_seconds, relapses, succeeded_calls, failed_calls, timed_out_calls, rejected_calls, \
+         second_attempts, saved_requests, \
          needless_rejections, unserved_calls, served_share, unrelated_served, cost, spared_calls, \
          verdicts_in_trouble, right_verdicts, verdicts_in_health, false_alarms, start_error, end_error, moved_starts, \
          wrong_trends, missing_failures, pings_per_interval, ping_gap, gossip_bytes_per_host_s, datagrams_per_host_s, digest_bytes_max, spread_p50, \
