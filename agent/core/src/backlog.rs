@@ -30,7 +30,7 @@ use long_calls::LongCalls;
 use pool::Pool;
 pub use pool::{CallSource, PoolUpdate, PoolUse};
 use queue::Delay;
-pub use queue::{Growth, RUN as QUEUE_RUN};
+pub use queue::{Growth, QUEUE_MIN, RUN as QUEUE_RUN};
 use relapse::PastHang;
 pub use throttling::SHARE_MIN as THROTTLED_MIN;
 use throttling::Throttling;

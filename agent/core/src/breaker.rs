@@ -107,6 +107,8 @@ pub struct Breaker {
     /// Inputs for the next ramp, collected while probing.
     pub ramp_inputs: RampInputs,
     pub before: BeforeTrip,
+    /// Until when a recovery expects an overload, because dead instances have left too many calls to the others.
+    overloaded_until: MonoTime,
     /// The highest first share of the next ramp, if the last one exceeded a quota.
     quota_share: Option<Rate>,
     /// The rate of acquires while calls may be refused.
@@ -237,6 +239,7 @@ impl Breaker {
             ramp_inputs: RampInputs::default(),
             before: BeforeTrip::default(),
             quota_share: None,
+            overloaded_until: MonoTime::START,
             demand: Demand::default(),
             ramped: 0,
             enforce_debt: 0,

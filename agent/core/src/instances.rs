@@ -13,6 +13,7 @@ mod load;
 mod outliers;
 mod recent;
 mod record;
+mod shortage;
 mod siblings;
 mod weight;
 

@@ -110,12 +110,21 @@ impl Driver {
         }
     }
 
-    /// Hands the calls that the healthy instances cannot carry to the overload control.
+    /// Hands the calls that the healthy instances cannot carry to the overload control, until the others are back.
     fn review_excess(&mut self, now: MonoTime, service: &ServiceName) {
-        if let Some(growth) = self.instances.of(service.as_str()).and_then(|of| of.unrelieved_growth(now))
-            && is_weighted(service, self.engine.services(), &*self.engine.config)
-        {
-            self.engine.registry.confirm_queue(now, service.as_str(), growth);
+        let Some(siblings) = self.instances.of(service.as_str()) else { return };
+        if !is_weighted(service, self.engine.services(), &*self.engine.config) {
+            return;
+        }
+        let (registry, mut context) = self.engine.context(now);
+        if siblings.may_be_overloaded() {
+            registry.expect_overload(now, service.as_str());
+        }
+        if let Some(growth) = siblings.unrelieved_growth(now) {
+            registry.confirm_queue(now, service.as_str(), growth);
+        }
+        if siblings.has_capacity_returned() {
+            registry.end_overload(&mut context, service.as_str());
         }
     }
 

@@ -95,7 +95,8 @@ pub const BUILT_IN: &[BuiltIn] = files! {
     "half-cut-off" "two-sick-hosts" "join-in-hang" "override-slow-gossip"
     "instance-errors" "instance-slow" "instance-dead" "instance-all-bad" "instance-bad-link" "instance-partition"
     "instance-liar" "instance-most-hang" "instance-distant-backup" "instance-full-hang" "instance-long-hang"
-    "instance-growing-slowdown" "instance-brief-queue" "instance-full-slow" "repeat-stalls" "repeat-overload";
+    "instance-growing-slowdown" "instance-brief-queue" "instance-full-slow" "instance-most-dead" "instance-full-trip"
+    "repeat-stalls" "repeat-overload";
     "outage" "hang" "blip" "brownout" "cold" "mild-overload" "errors-35"
     "errors-60" "hang-30" "quota" "slower-after" "cache-hits" "long-calls"
     "one-host-glitch" "one-caller-blip" "lone-blip" "lone-brownout" "busy-errors-40"

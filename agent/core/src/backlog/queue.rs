@@ -103,7 +103,7 @@ impl Delay {
     pub(super) fn confirm(&mut self, now: MonoTime, growth: Growth) {
         let is_near_timeout = self.timeout.is_some_and(|timeout| with_margin(self.latency()) > timeout);
         let is_harmful = is_near_timeout || growth == Growth::Steep && self.latency() > QUEUE_MIN;
-        if is_harmful && self.is_current(now) && self.score >= RUN / 2 {
+        if is_harmful && self.is_current(now) {
             self.queue_since.get_or_insert(now);
         }
     }
@@ -214,7 +214,7 @@ const SPREAD: Duration = Duration::from_millis(100);
 const DELAY_MIN: Duration = Duration::from_millis(20);
 
 /// A shorter queue is harmless, unless calls time out. A pause of this length, as for garbage collection, costs no call.
-const QUEUE_MIN: Duration = Duration::from_millis(400);
+pub const QUEUE_MIN: Duration = Duration::from_millis(400);
 
 const IDLE_MAX: Duration = Duration::from_secs(5);
 const SHARE_MIN: Rate = Rate::percent(10);

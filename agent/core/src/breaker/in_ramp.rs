@@ -122,6 +122,20 @@ impl Breaker {
         notice
     }
 
+    /// Notes that the service may be overloaded. If it trips, a ramp that climbs to all calls would overload it again.
+    pub fn expect_overload(&mut self, now: MonoTime) {
+        if matches!(self.state, State::Closed | State::Ramping(_)) {
+            self.overloaded_until = now + OVERLOAD_EXPECTED_FOR;
+        }
+    }
+
+    /// Ends a ramp that controls a queue, because the service has its capacity back.
+    pub fn end_overload(&mut self, now: MonoTime) -> Option<Notice> {
+        self.overloaded_until = now;
+        self.ramp().filter(|ramp| !ramp.follows_trip() && !ramp.is_throttled())?;
+        self.close(now, Reason::RampOver)
+    }
+
     /// Starts the recovery after local probes succeeded. Does nothing outside HalfOpen.
     pub(super) fn recover_after_probes(&mut self, now: MonoTime, rng: &mut dyn Rng) -> Option<Notice> {
         let State::HalfOpen { probes, answered, fastest, .. } = &self.state else { return None };
@@ -157,7 +171,10 @@ impl Breaker {
 
     fn enter_ramp(&mut self, now: MonoTime, start: RampStart, reason: Reason) -> Option<Notice> {
         self.empty();
-        let ramp = match self.failures.timeout().filter(|_| self.before.has_overloaded && start.steps.is_none()) {
+        // The quick failures of dead instances can displace the timeouts. One this long leaves the baseline as it is.
+        let expected = (now < self.overloaded_until).then(|| start.baseline.max(start.usual.p90) * 8);
+        let timeout = self.failures.timeout().filter(|_| self.before.has_overloaded || expected.is_some()).or(expected);
+        let ramp = match timeout.filter(|_| start.steps.is_none()) {
             Some(timeout) => Ramp::begin_after_overload(now, start, timeout),
             None => Ramp::begin(now, start),
         };
@@ -279,3 +296,6 @@ impl Breaker {
 /// A service whose probes are as fast as its usual calls starts as after an outage of this length: at half of its traffic.
 /// Much faster probes may be cache hits, and show nothing.
 const WARM_OUTAGE: Duration = Duration::from_secs(2);
+
+/// Long enough for a queue to cause a trip with timeouts of 30 s, and to drain.
+const OVERLOAD_EXPECTED_FOR: Duration = Duration::from_secs(60);

@@ -95,6 +95,12 @@ impl Evidence {
         self.listed.iter().filter(|(name, _)| is_counted(name)).map(|(_, of)| of.counts).chain(rest).sum()
     }
 
+    /// The instances that have answered since the `earlier` evidence of the same host, in which they kept failing.
+    pub(super) fn repaired_since<'e>(&'e self, earlier: &'e Self) -> impl Iterator<Item = &'e Instance> {
+        let answers = |name| self.listed.get(name).is_some_and(|of| of.run == 0 && of.counts.good > NEGLIGIBLE);
+        earlier.listed.iter().filter(move |(name, of)| of.run > 1 && answers(*name)).map(|(name, _)| name)
+    }
+
     pub(super) fn age(&mut self, age: Duration) {
         self.rest = self.rest.aged(age);
         self.listed.values_mut().for_each(|of| of.counts = of.counts.aged(age));

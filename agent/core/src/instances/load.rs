@@ -4,6 +4,7 @@
 //! controller finds the least *relief* that keeps their latency near its usual value. It first returns calls to the sick
 //! instances that still answer (the *floor*). Then a share of the calls ignores all weights (the *spread*). That only
 //! sheds load, so it needs a latency that keeps growing (`delay`). Beside a dead instance, a guard rejects the excess instead.
+//! Without a guard, the dead instance gets its part of the spread, but only once the queue is *harmful*.
 //!
 //! A gradual slowdown grows too. So relief is on trial until the latency is back: if a queue would have drained by now, it
 //! is withdrawn, and the higher latency is accepted.
@@ -14,7 +15,7 @@ use std::time::Duration;
 use super::delay::{Delay, RUN};
 use super::evidence::Instance;
 use super::weight::Weight;
-use crate::backlog::Growth;
+use crate::backlog::{Growth, QUEUE_MIN};
 use crate::time::MonoTime;
 
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -30,6 +31,8 @@ pub(super) struct Load {
     trial: Option<Trial>,
     /// Whether the latency has grown since the relief was last at most 1.
     is_queue: bool,
+    /// Whether that queue has grown steeply, become long, or made a call time out.
+    is_queue_harmful: bool,
     /// The excess latency at the last review, as a part of the tolerated one.
     error: f64,
     integral: f64,
@@ -46,6 +49,24 @@ struct Trial {
 }
 
 impl Load {
+    pub(super) fn is_queue_harmful(&self) -> bool {
+        self.is_queue_harmful
+    }
+
+    /// Records that a call to a healthy instance has failed after a long wait.
+    pub(super) fn record_timeout(&mut self) {
+        self.is_queue_harmful = self.is_queue;
+    }
+
+    pub(super) fn is_far_slower(&self) -> bool {
+        self.usual.is_some_and(|usual| self.percentile(2, 0) > 2 * usual + JITTER)
+    }
+
+    /// Stops spreading. An instance with a backlog then gets fewer calls than the others, because it is busier.
+    pub(super) fn end_queue(&mut self) {
+        (self.delay, self.is_queue, self.is_queue_harmful) = Default::default();
+    }
+
     pub(super) fn slow_after(&self) -> Option<Duration> {
         self.slow_after
     }
@@ -69,10 +90,15 @@ impl Load {
         self.delay.is_some_and(|delay| self.percentile(RUN, 0) > delay.grown() + JITTER)
     }
 
-    /// How the latency has grown, if load must be shed for that.
+    /// How the latency has grown, if load must be shed for that. Steep growth needs fewer answers, because it is further
+    /// from chance, and would otherwise reach the timeout before a quiet host has had enough.
     pub(super) fn growth(&self, now: MonoTime) -> Option<Growth> {
-        let is_steep = |delay: Delay| self.percentile(RUN, 0) > delay.steeply_grown(now);
-        (self.spread() > 0.0).then(|| if self.delay.is_some_and(is_steep) { Growth::Steep } else { Growth::Gradual })
+        let is_steep = |delay: Delay| self.percentile(RUN / 2, 0) > delay.steeply_grown(now) + JITTER;
+        if self.relief() > 1.0 && self.delay.is_some_and(is_steep) {
+            Some(Growth::Steep)
+        } else {
+            (self.spread() > 0.0).then_some(Growth::Gradual)
+        }
     }
 
     pub(super) fn record(&mut self, now: MonoTime, instance: &Instance, took: Duration) {
@@ -90,10 +116,16 @@ impl Load {
     }
 
     /// Adjusts the relief. A queue stops growing once some hosts shed load, so the others need their word for it.
-    pub(super) fn review(&mut self, elapsed: Duration, reduced: &BTreeMap<Instance, Weight>, do_peers_see_queue: bool) {
+    pub(super) fn review(
+        &mut self,
+        now: MonoTime,
+        elapsed: Duration,
+        reduced: &BTreeMap<Instance, Weight>,
+        do_peers_see_queue: bool,
+    ) {
         let Some(usual) = self.usual.filter(|_| !reduced.is_empty() || self.relief() > 0.0) else {
             self.usual = (self.latest.len() > RUN).then(|| self.percentile(KEPT, 90)).or(self.usual);
-            (self.accepted, self.trial, self.is_queue) = Default::default();
+            (self.accepted, self.trial, self.is_queue, self.is_queue_harmful) = Default::default();
             return;
         };
         // The answers that have reduced a weight start no relief. Once there is a queue, it may reduce any weight.
@@ -107,6 +139,9 @@ impl Load {
         let error = (present.div_duration_f64(tolerated) - 1.0).min(1.0);
         let was_queue = self.is_queue;
         self.is_queue = self.has_grown() || do_peers_see_queue && error > 0.0 || was_queue && self.integral > 1.0;
+        let is_long = present > tolerated.max(usual + QUEUE_MIN);
+        self.is_queue_harmful =
+            self.is_queue && (self.is_queue_harmful || is_long || self.growth(now) == Some(Growth::Steep));
 
         let last = self.trial.unwrap_or(Trial { integral_before: self.integral, ..Trial::default() });
         let is_full = self.relief() >= if self.is_queue { 2.0 } else { 1.0 };

@@ -37,6 +37,8 @@ pub(super) struct Record {
     overtaken: u32,
     /// When any call was last overtaken since then.
     pub(super) overtaken_at: Option<MonoTime>,
+    /// Whether a peer or a sibling has suggested a repair since its latest call.
+    pub(super) may_be_back: bool,
     pub(super) latest_overdue_at: MonoTime,
     pub(super) answered_at: MonoTime,
     waiting: Waiting,
@@ -57,7 +59,7 @@ struct Waiting {
 
 impl Record {
     pub(super) fn add(&mut self, now: MonoTime, observation: Observation, calls: u32) {
-        self.called_at = now;
+        (self.called_at, self.may_be_back) = (now, false);
         self.waiting.add(now, observation, calls);
         match observation {
             Observation::Overdue => {

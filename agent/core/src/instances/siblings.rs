@@ -7,6 +7,7 @@ use super::evidence::{Counts, Evidence, Instance, InstanceEvidence, NEGLIGIBLE};
 use super::load::Load;
 use super::outliers::Outliers;
 use super::record::{Observation, Record};
+use super::shortage::Shortage;
 use super::weight::{Comparison, Condition, EXCESS_MAX, Weight};
 use crate::backlog::Growth;
 use crate::name::HostId;
@@ -26,6 +27,7 @@ pub struct Siblings {
     must_reject: bool,
     /// Whether calls that still hang at an instance have taken too many of the callers' workers.
     are_workers_short: bool,
+    shortage: Shortage,
     pub outliers: Outliers,
     /// The most alternatives that a balancer has recently had, and when.
     offered: (u32, MonoTime),
@@ -82,7 +84,7 @@ impl Siblings {
 
     /// The share of calls that go to a random instance, because the healthy ones cannot carry them.
     pub fn spread(&self) -> f64 {
-        if self.must_reject {
+        if self.must_reject || self.has_failing() && !self.load.is_queue_harmful() {
             0.0
         } else if self.weights.is_empty() && self.ignoring().next().is_some() {
             // Quick answers would make that instance the least busy one.
@@ -97,7 +99,17 @@ impl Siblings {
         self.load.growth(now).filter(|_| self.must_reject)
     }
 
-    /// The weight that instances keep for the same reason, while they still answer.
+    /// Whether the healthy instances are far slower than usual, and only rejections can relieve them.
+    pub fn may_be_overloaded(&self) -> bool {
+        self.must_reject && self.load.is_far_slower()
+    }
+
+    /// Whether the latest review has found that the dead instances answer again.
+    pub fn has_capacity_returned(&self) -> bool {
+        self.shortage.has_just_ended
+    }
+
+    /// The weight that instances keep to relieve the healthy ones, while they still answer.
     pub fn floor(&self) -> f64 {
         self.load.floor()
     }
@@ -125,12 +137,19 @@ impl Siblings {
         };
         if let Observation::Answered { took, .. } = observation {
             self.answered_at = now;
+            // Instances that have died together are often repaired together.
+            if self.is_dead(instance) {
+                self.records.values_mut().for_each(|of| of.may_be_back = true);
+            }
             // Peers report failures sooner than answers, so their runs would add up although most calls succeed.
             self.peers.values_mut().filter_map(|peer| peer.listed.get_mut(instance)).for_each(|of| of.run = 0);
             if let Some(took) = took.filter(|_| !self.weights.contains_key(instance)) {
                 self.load.record(now, &name, took);
                 self.has_news |= !self.weights.is_empty() && self.load.is_delayed(took);
             }
+        }
+        if observation == (Observation::Failed { was_overdue: true }) && !self.weights.contains_key(instance) {
+            self.load.record_timeout();
         }
         let InstanceEvidence { counts: own, run } = self.own.listed.entry(Instance::clone(&name)).or_default();
         *own = match observation {
@@ -147,6 +166,9 @@ impl Siblings {
     pub fn receive(&mut self, host: HostId, mut evidence: Evidence) {
         if self.peers.len() < 2 * AUDIENCE_MAX || self.peers.contains_key(&host) {
             evidence.listed.values_mut().for_each(|of| of.counts = of.counts.bounded());
+            for name in self.peers.get(&host).into_iter().flat_map(|before| evidence.repaired_since(before)) {
+                self.records.get_mut(name).into_iter().for_each(|of| of.may_be_back = true);
+            }
             self.peers.insert(host, evidence);
             self.has_news = true;
         }
@@ -206,19 +228,42 @@ impl Siblings {
         self.load.learn_slow_after(self.slowest_answers());
         // One peer may have a bad link, or lie.
         let do_peers_see_queue = self.peers.values().filter(|peer| peer.has_queue).count() > 1;
-        self.load.review(elapsed, &self.weights, do_peers_see_queue);
-        self.are_workers_short &= self.can_reject && self.records.values().any(Record::holds_calls);
-        // The runs of peers can add up by chance, so only this host's own calls keep the floor from an instance.
+        self.load.review(now, elapsed, &self.weights, do_peers_see_queue);
+        self.review_shortage(now);
+        self.apply_floor();
+        self.has_news = false;
+        self.share(now)
+    }
+
+    fn review_shortage(&mut self, now: MonoTime) {
+        let has_dead = self.has_failing();
+        self.shortage.review(now, has_dead, || !self.records.values().any(Record::is_unanswered));
+        if self.shortage.has_just_ended {
+            self.load.end_queue();
+        }
+        self.are_workers_short &=
+            self.can_reject && !self.shortage.has_just_ended && self.records.values().any(Record::holds_calls);
+        self.must_reject = self.are_workers_short || self.can_reject && has_dead;
+    }
+
+    /// The runs of peers can add up by chance, so only this host's own calls keep the floor from an instance.
+    fn apply_floor(&mut self) {
         for (name, of) in &mut self.weights {
             let is_useless =
                 |own: &Record| of.is_failing && own.is_unanswered() || self.are_workers_short && own.holds_calls();
-            if !self.records.get(name).is_some_and(is_useless) {
+            if self.records.get(name).is_none_or(|own| own.may_be_back || !is_useless(own)) {
                 of.weight = of.weight.max(self.load.floor());
             }
         }
-        self.must_reject = self.are_workers_short || self.can_reject && self.weights.values().any(|of| of.is_failing);
-        self.has_news = false;
-        self.share(now)
+    }
+
+    fn has_failing(&self) -> bool {
+        self.weights.values().any(|of| of.is_failing)
+    }
+
+    fn is_dead(&self, instance: &str) -> bool {
+        self.weights.get(instance).is_some_and(|of| of.is_failing)
+            && self.records.get(instance).is_some_and(Record::is_unanswered)
     }
 
     fn age(&mut self, now: MonoTime, age: Duration) {

@@ -24,6 +24,20 @@ impl Registry {
         self.schedule_review(slot, now);
     }
 
+    /// See [`Breaker::expect_overload`](crate::breaker::Breaker::expect_overload).
+    pub fn expect_overload(&mut self, now: MonoTime, service: &str) {
+        let Some(slot) = self.services.find(service) else { return };
+        self.services.at_mut(slot).breaker.expect_overload(now);
+    }
+
+    /// Ends the overload control, because the dead instances answer again.
+    pub fn end_overload(&mut self, context: &mut Context<'_>, service: &str) {
+        let Some(slot) = self.services.find(service) else { return };
+        if let Some(notice) = self.services.at_mut(slot).breaker.end_overload(context.now) {
+            self.own_change(context, slot, Some(notice));
+        }
+    }
+
     /// Lifts the limit on overdue calls if most of them are among the `avoided` ones, because further calls go elsewhere.
     pub fn excuse_overdue_calls(&mut self, context: &mut Context<'_>, service: &str, avoided: u64) {
         let Some(slot) = self.services.find(service) else { return };

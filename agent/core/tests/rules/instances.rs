@@ -73,6 +73,18 @@ fn a_slowdown_returns_no_calls_to_a_dead_instance() {
 }
 
 #[test]
+#[ignore = "needs an optimized build"]
+fn a_gradual_slowdown_returns_few_calls_to_a_dead_instance_without_rejections() {
+    let slowdowns: [fn(u64) -> f64; 2] =
+        [|ms| (1.0 + ms as f64 / 4_000.0).min(3.5), |ms| (1.0 + (ms / 5_000) as f64).min(3.0)];
+    for (number, slowdown) in slowdowns.into_iter().enumerate() {
+        let fault = |instance, _, ms| Some(if instance == 0 { Errors(1.0) } else { Delayed(slowdown(ms)) });
+        let mean = (1..=8).map(|seed| System { seed, ..IDLE }.run(fault).bad).sum::<f64>() / 8.0;
+        assert!(mean < 50.0, "slowdown {number}: {mean}, and a random choice has 333");
+    }
+}
+
+#[test]
 fn relief_that_does_not_lower_the_latency_is_withdrawn() {
     let growing = |ms: u64| Delayed((1.0 + ms as f64 / 2_000.0).min(4.0));
     let figures = IDLE.run(|instance, _, ms| Some(if instance == 0 { Errors(1.0) } else { growing(ms) }));
@@ -151,10 +163,72 @@ fn dead_beside_growth(can_reject: bool, death: Observation, growth_ms: u64) -> (
 fn a_queue_spreads_calls_to_a_dead_instance_only_if_they_cannot_be_rejected() {
     for death in [Observation::Overdue, Observation::Failed { was_overdue: false }] {
         assert_eq!(dead_beside_growth(false, death, 300), (1.0, None));
+        assert_eq!(dead_beside_growth(false, death, 50), (0.0, None));
         assert_eq!(dead_beside_growth(true, death, 300), (0.0, Some(Growth::Steep)));
         assert_eq!(dead_beside_growth(true, death, 50), (0.0, Some(Growth::Gradual)));
         assert_eq!(dead_beside_growth(true, death, 0), (0.0, None));
     }
+}
+
+/// The latency of the only survivor grows for so many tenths of a second after the death of `a` and `b`.
+fn beside_two_dead(tenths: u64, growth_ms: u64, can_reject: bool) -> (Siblings, MonoTime) {
+    let mut siblings = Siblings::new(MonoTime::START);
+    siblings.can_reject = can_reject;
+    for step in 0..=30 + tenths {
+        let now = MonoTime::from_millis(step * 100);
+        siblings.offer(now, 3);
+        siblings.record(now, "healthy", answer_after(50 + growth_ms * step.saturating_sub(30) / 10), 1);
+        if step >= 30 {
+            ["a", "b"]
+                .iter()
+                .for_each(|dead| siblings.record(now, dead, Observation::Failed { was_overdue: false }, 5));
+        }
+        siblings.review(now);
+    }
+    (siblings, MonoTime::from_millis(3_000 + tenths * 100))
+}
+
+fn answer_after(ms: u64) -> Observation {
+    Observation::Answered { took: Some(Duration::from_millis(ms)), was_overdue: false, is_ignored: false }
+}
+
+#[test]
+fn without_rejections_a_gradual_queue_is_spread_to_the_dead_once_it_is_long_or_calls_time_out() {
+    assert_eq!(beside_two_dead(100, 60, false).0.spread(), 1.0);
+    let (mut siblings, now) = beside_two_dead(30, 60, false);
+    assert_eq!(siblings.spread(), 0.0);
+    siblings.record(now, "healthy", Observation::Failed { was_overdue: true }, 1);
+    assert_eq!(siblings.spread(), 1.0);
+}
+
+#[test]
+fn one_repaired_instance_earns_the_others_a_call_and_the_last_returns_the_capacity() {
+    for (tenths, has_returned) in [(80, true), (30, false)] {
+        let (mut siblings, now) = beside_two_dead(tenths, 300, true);
+        assert!(siblings.may_be_overloaded() && siblings.weights()["b"].weight < 0.01);
+        let mut after = |instance, seen| {
+            siblings.record(now, instance, seen, 1);
+            siblings.review(now);
+            (siblings.weights()["b"].weight == 1.0, siblings.has_capacity_returned())
+        };
+        assert_eq!(after("a", answer_after(50)), (true, false));
+        assert_eq!(after("b", Observation::Failed { was_overdue: false }), (false, false));
+        assert_eq!(after("b", answer_after(50)), (true, has_returned));
+        assert_eq!(after("b", answer_after(50)), (true, false));
+    }
+}
+
+#[test]
+fn a_peer_earns_a_dead_instance_a_call_only_if_its_own_failures_have_ended() {
+    let (mut siblings, now) = beside_two_dead(80, 300, true);
+    let mut is_tried_after = |run| {
+        let listed =
+            [("a".into(), InstanceEvidence { counts: Counts { good: 1.0, failed: 3.0, slow: 0.0 }, run })].into();
+        siblings.receive(HostId::new("peer"), Evidence { listed, ..Evidence::default() });
+        siblings.review(now);
+        siblings.weights()["a"].weight == 1.0
+    };
+    assert_eq!([0, 0, 3, 0].map(&mut is_tried_after), [false, false, false, true]);
 }
 
 #[test]
@@ -172,8 +246,6 @@ fn a_balancer_can_reject_only_while_its_service_is_asked() {
 
 /// Two instances get ten calls a second each. For 6 s, `sick` reports every other call to one of them.
 fn beside_a_growing_queue(is_limited: bool, sick: impl Fn(&mut Siblings, MonoTime)) -> Siblings {
-    let answer =
-        |ms| Observation::Answered { took: Some(Duration::from_millis(ms)), was_overdue: false, is_ignored: false };
     let mut siblings = Siblings::new(MonoTime::START);
     siblings.can_reject = true;
     for step in 0..120_u64 {
@@ -181,10 +253,10 @@ fn beside_a_growing_queue(is_limited: bool, sick: impl Fn(&mut Siblings, MonoTim
         siblings.offer(now, 2);
         match step {
             30..90 if step % 2 == 0 => sick(&mut siblings, now),
-            ..90 => siblings.record(now, "sick", answer(50), 1),
+            ..90 => siblings.record(now, "sick", answer_after(50), 1),
             _ => {}
         }
-        siblings.record(now, "healthy", answer(50 + 30 * step.saturating_sub(60)), 1);
+        siblings.record(now, "healthy", answer_after(50 + 30 * step.saturating_sub(60)), 1);
         if is_limited && step == 80 {
             siblings.record_limit();
         }
