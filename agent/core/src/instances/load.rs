@@ -90,15 +90,15 @@ impl Load {
         self.delay.is_some_and(|delay| self.percentile(RUN, 0) > delay.grown() + JITTER)
     }
 
-    /// How the latency has grown, if load must be shed for that. Steep growth needs fewer answers, because it is further
-    /// from chance, and would otherwise reach the timeout before a quiet host has had enough.
+    /// This needs fewer answers, because it is further from chance, and the queue could reach the timeout before a quiet
+    /// host has had more.
+    fn has_grown_steeply(&self, now: MonoTime) -> bool {
+        self.delay.is_some_and(|delay| self.percentile(RUN / 2, 0) > delay.steeply_grown(now) + JITTER)
+    }
+
+    /// How the latency has grown, if load must be shed for that.
     pub(super) fn growth(&self, now: MonoTime) -> Option<Growth> {
-        let is_steep = |delay: Delay| self.percentile(RUN / 2, 0) > delay.steeply_grown(now) + JITTER;
-        if self.relief() > 1.0 && self.delay.is_some_and(is_steep) {
-            Some(Growth::Steep)
-        } else {
-            (self.spread() > 0.0).then_some(Growth::Gradual)
-        }
+        (self.spread() > 0.0).then(|| if self.has_grown_steeply(now) { Growth::Steep } else { Growth::Gradual })
     }
 
     pub(super) fn record(&mut self, now: MonoTime, instance: &Instance, took: Duration) {
@@ -138,10 +138,11 @@ impl Load {
         let present = self.percentile(2, 0);
         let error = (present.div_duration_f64(tolerated) - 1.0).min(1.0);
         let was_queue = self.is_queue;
-        self.is_queue = self.has_grown() || do_peers_see_queue && error > 0.0 || was_queue && self.integral > 1.0;
+        let is_steep = self.has_grown_steeply(now);
+        self.is_queue =
+            is_steep || self.has_grown() || do_peers_see_queue && error > 0.0 || was_queue && self.integral > 1.0;
         let is_long = present > tolerated.max(usual + QUEUE_MIN);
-        self.is_queue_harmful =
-            self.is_queue && (self.is_queue_harmful || is_long || self.growth(now) == Some(Growth::Steep));
+        self.is_queue_harmful = self.is_queue && (self.is_queue_harmful || is_long || is_steep);
 
         let last = self.trial.unwrap_or(Trial { integral_before: self.integral, ..Trial::default() });
         let is_full = self.relief() >= if self.is_queue { 2.0 } else { 1.0 };

@@ -40,7 +40,20 @@ impl ProxyHandler<'_> {
     /// Answers a periodic check: like [`Self::guide`], with the weight of an instance.
     pub fn check(&mut self, now: MonoTime, proxy: ProxyId, name: &ServiceName) -> Option<Guidance> {
         let guidance = self.guide(now, proxy, name)?;
-        Some(Guidance { weight: self.weight(now, proxy, name, guidance.own_state).unwrap_or(Rate::ALL), ..guidance })
+        let weight = self.weight(now, proxy, name, guidance.own_state).unwrap_or(Rate::ALL);
+        Some(Guidance { weight, spread: self.spread(name).unwrap_or_default(), ..guidance })
+    }
+
+    /// A policy with its own wait keeps an open instance out for that long.
+    fn spread(&self, path: &ServiceName) -> Option<Rate> {
+        let (service, instance) = split_instance(path)?;
+        let (services, policies) = (self.breakers.services(), self.breakers.policies());
+        let siblings =
+            self.breakers.instances().of(service.as_str()).filter(|of| of.weights().contains_key(instance))?;
+        let applies = is_weighted(&service, services, policies)
+            && is_weighted(path, services, policies)
+            && policies.resolve_policy(path).policy.recovery == Recovery::Adaptive;
+        Rate::of((siblings.spread() * 100.0) as u64, 100).filter(|_| applies)
     }
 
     /// Returns `None` for the full weight.

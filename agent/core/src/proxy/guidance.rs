@@ -63,6 +63,7 @@ impl ProxyHandler<'_> {
             own_state: view.state(),
             share,
             weight: Rate::ALL,
+            spread: Rate::percent(0),
             enforced: outlook.enforced,
             is_limited,
             refusal,

@@ -51,6 +51,8 @@ pub struct Guidance {
     pub share: Rate,
     /// An instance's weight beside its siblings, which refuses no call. Zero ejects it.
     pub weight: Rate,
+    /// The weight that an instance keeps even while its breaker is open, because its siblings cannot carry its calls.
+    pub spread: Rate,
     /// The part of the refusals that is enforced: the other calls go, whatever the state.
     pub enforced: Rate,
     /// Whether overdue calls or an overload limit this proxy's calls without a trip.

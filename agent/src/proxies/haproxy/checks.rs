@@ -110,12 +110,13 @@ impl Responder {
         let guidance = self.driver.guide(self.proxy, service).await?;
         // `Weights` must not see this one, or it would cap the service.
         let balanced = percent(guidance.as_ref().map_or(Rate::ALL, |guidance| guidance.weight));
+        let spread = guidance.as_ref().map_or(0, |guidance| percent(guidance.spread));
         let guidance = guidance.filter(|guidance| !is_soft || guidance.own_state != StateKind::Closed);
         let mut weights = self.weights.lock().unwrap_or_else(PoisonError::into_inner);
         let next = if is_soft { Weights::next_soft } else { Weights::next };
         let weight = next(&mut weights, Instant::now(), service.as_str(), guidance.as_ref());
         let is_forced = guidance.as_ref().is_some_and(|guidance| guidance.own_state == StateKind::ForcedOpen);
-        let weight = weight.max(u32::from(is_soft && !is_forced));
+        let weight = if is_soft && !is_forced { weight.max(spread).max(1) } else { weight };
         // Only a refusal marks the server down. With the weight zero, it keeps its sticky sessions.
         Ok(line(weight.min(balanced), guidance.as_ref().filter(|_| weight == 0)))
     }

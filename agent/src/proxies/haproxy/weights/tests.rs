@@ -26,6 +26,7 @@ fn goes(state: StateKind, percent: u32) -> Guidance {
         own_state: state,
         share: Rate::percent(percent),
         weight: Rate::ALL,
+        spread: Rate::percent(0),
         enforced: Rate::ALL,
         is_limited: false,
         refusal: None,
