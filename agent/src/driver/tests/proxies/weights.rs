@@ -210,14 +210,14 @@ fn a_dead_instance_stays_out_if_its_siblings_only_become_slower() {
 
 #[test]
 fn an_open_instance_gets_a_part_of_the_spread_unless_its_policy_sets_a_wait() {
-    for (policy, growth_ms, spread) in [("", 200, 100), ("", 0, 0), ("recovery_timeout: 30s", 200, 0)] {
+    for (policy, growth_ms, spread) in [("", 200_u64, 100), ("", 0, 0), ("recovery_timeout: 30s", 200, 0)] {
         let mut balancer = Balancer::<3>::healthy(HAPROXY, &format!("degraded_mode: off, {policy}"));
-        let mut guidance = |second| {
+        let mut guidance = |second: u64| {
             balancer.after(ProxyMail::Calls(vec![attempts(0, Outcome::Failure, 1, 12)]));
             balancer.after_answers([0, 200 + growth_ms * second, 200 + growth_ms * second]);
             balancer.stand.guide("payments/0").unwrap()
         };
-        let last = (0..6).map(&mut guidance).last().unwrap();
+        let [.., last] = [0, 1, 2, 3, 4, 5].map(&mut guidance);
         assert_ne!(last.own_state, StateKind::Closed);
         assert_eq!(last.spread, Rate::percent(spread), "{policy} {growth_ms}");
     }

@@ -22,7 +22,7 @@ async fn port() -> std::net::SocketAddr {
                 _ => None,
             };
             let own_state = match service.as_str() {
-                "payments/failing" => StateKind::Open,
+                "payments/failing" | "payments/needed" => StateKind::Open,
                 "payments/forced" => StateKind::ForcedOpen,
                 _ => StateKind::Closed,
             };
@@ -31,6 +31,7 @@ async fn port() -> std::net::SocketAddr {
                 own_state,
                 share,
                 weight: if service.as_str() == "checkout/slow" { Rate::percent(3) } else { Rate::ALL },
+                spread: Rate::percent(if service.as_str().ends_with("/needed") { 60 } else { 0 }),
                 enforced: Rate::ALL,
                 is_limited: false,
                 refusal,
@@ -86,6 +87,8 @@ async fn one_port_answers_for_all_services_and_instances() {
         (b"payments/10.0.0.5:8080\n", "down #open: a probe failed\n"),
         (b"payments/10.0.0.5:8080 soft\n", "up 100%\n"),
         (b"payments/failing soft\n", "up 1%\n"),
+        (b"payments/needed soft\n", "up 60%\n"),
+        (b"payments/needed\n", "down #open: a probe failed\n"),
         (b"payments/forced soft\n", "down #open: a probe failed\n"),
         (b"never-heard-of\n", "up 100%\n"),
     ] {
