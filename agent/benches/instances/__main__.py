@@ -26,6 +26,7 @@ def parse_arguments() -> argparse.Namespace:
     parser = argparse.ArgumentParser(prog="python3 agent/benches/instances", description=__doc__)
     parser.add_argument("--seed", type=int, default=1, help="the seed of the requests (default: 1)")
     parser.add_argument("--rate", type=positive, default=5, help="requests a second on each host (default: 5)")
+    parser.add_argument("--repeatable", action="store_true", help="let breakerd and Envoy repeat failed and late calls")
     parser.add_argument("--jobs", type=positive, default=2, help="how many troubles run at once (default: 2)")
     parser.add_argument("--only", choices=TROUBLES, nargs="+", default=list(TROUBLES), help="run only these troubles")
     parser.add_argument(
@@ -44,7 +45,7 @@ def print_row(title: str, losses: Iterable[float]) -> None:
 
 def main() -> None:
     arguments = parse_arguments()
-    programs, load = arguments.programs.resolve(), Load(arguments.seed, arguments.rate)
+    programs, load = arguments.programs.resolve(), Load(arguments.seed, arguments.rate, arguments.repeatable)
     if names := [name for name in ("breakerd", "breakerctl") if not shutil.which(programs / name)]:
         sys.exit(f"missing {', '.join(names)} in {programs}: run `cargo build --release`, or pass --programs")
     if not shutil.which("envoy"):

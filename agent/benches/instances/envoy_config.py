@@ -1,6 +1,6 @@
 """Configures a host's Envoy, with least-request balancing and outlier detection."""
 
-from troubles import TIMEOUT, Ports
+from troubles import LATENCY, TIMEOUT, Ports
 
 TYPES = "type.googleapis.com/envoy.extensions.filters"
 OUTLIER_DETECTION = {
@@ -18,19 +18,32 @@ OUTLIER_DETECTION = {
         "failure_percentage_request_volume": 5,
     },
 }
+PREVIOUS_HOSTS = "type.googleapis.com/envoy.extensions.retry.host.previous_hosts.v3.PreviousHostsPredicate"
+SECOND_ATTEMPT: dict[str, object] = {
+    "retry_policy": {
+        "retry_on": "5xx",
+        "num_retries": 1,
+        "per_try_timeout": f"{2.2 * LATENCY:.2f}s",  # About when breakerd takes a call for late.
+        "retry_back_off": {"base_interval": "0.001s"},
+        "retry_host_predicate": [{"name": "another", "typed_config": {"@type": PREVIOUS_HOSTS}}],
+        "host_selection_retry_max_attempts": 5,
+    },
+    "hedge_policy": {"hedge_on_per_try_timeout": True},
+}
 
 
-def bootstrap(listeners: Ports, instances: Ports) -> object:
+def bootstrap(listeners: Ports, instances: Ports, repeatable: bool) -> object:
     resources = {
-        "listeners": [listener("-".join(copy), port) for copy, (port,) in listeners.items()],
+        "listeners": [listener("-".join(copy), port, repeatable) for copy, (port,) in listeners.items()],
         "clusters": [cluster("-".join(copy), instances[copy], OUTLIER_DETECTION[copy[1]]) for copy in listeners],
     }
     return {"static_resources": resources}
 
 
-def listener(name: str, port: int) -> object:
+def listener(name: str, port: int, repeatable: bool) -> object:
     # Envoy must time out before its caller does, or it would not count a hang as a failure.
-    route = {"match": {"prefix": "/"}, "route": {"cluster": name, "timeout": f"{TIMEOUT - 0.1}s"}}
+    action = {"cluster": name, "timeout": f"{TIMEOUT - 0.1}s", **(SECOND_ATTEMPT if repeatable else {})}
+    route = {"match": {"prefix": "/"}, "route": action}
     http = {
         "@type": f"{TYPES}.network.http_connection_manager.v3.HttpConnectionManager",
         "stat_prefix": name,

@@ -36,18 +36,18 @@ class Host:
             if due >= 0:
                 lag = max(lag, time.monotonic() - start - due)
             for balancer in random.sample(BALANCERS, len(BALANCERS)):  # None is always first.
-                tasks.append(asyncio.create_task(self._send(trouble, balancer, f"/{self._number}/{start}/{due}")))
+                tasks.append(asyncio.create_task(self._send(load, trouble, balancer, f"/{self._number}/{start}/{due}")))
         await asyncio.gather(*tasks)
         return lag
 
-    async def _send(self, trouble: str, balancer: str, path: str) -> None:
+    async def _send(self, load: Load, trouble: str, balancer: str, path: str) -> None:
         async def call(address: str) -> None:
             await asyncio.wait_for(self._fetch(address, path), TIMEOUT)
 
         addresses = [f"127.0.0.1:{port}" for port in self._ports[trouble, balancer]]
         with suppress(ServerError, asyncio.TimeoutError, breakerd.Rejected):
             if balancer in self._clients:
-                await self._clients[balancer].service(trouble).choose(addresses, call)
+                await self._clients[balancer].service(trouble).choose(addresses, call, repeatable=load.repeatable)
             else:
                 await call(random.choice(addresses))
 

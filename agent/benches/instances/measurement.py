@@ -27,7 +27,7 @@ async def measure(troubles: list[str], load: Load, programs: Path) -> dict[str, 
                 server = await asyncio.start_server(partial(service.serve, instance), "127.0.0.1", 0)
                 ports[copy].append(cleanup.enter_context(closing(server)).sockets[0].getsockname()[1])
         stack = Stack(Path(folder), programs, cleanup)
-        await run_hosts([stack.start_host(host, ports) for host in range(HOSTS)], load)
+        await run_hosts([stack.start_host(host, ports, load.repeatable) for host in range(HOSTS)], load)
         stack.check()
     return {trouble: [loss(trouble, load, services[trouble, balancer]) for balancer in BALANCERS] for trouble in troubles}
 
@@ -42,6 +42,9 @@ async def run_hosts(hosts: list[Host], load: Load) -> None:
             await asyncio.sleep(0.2)
         if (lag := max(lags.get())) > DEADLINE / 2:
             raise InvalidRun(f"the machine is too slow: a request was sent {lag:.2f} s late. Try --jobs 1")
+        # Leaving the block would terminate the workers, which can hang.
+        pool.close()
+        pool.join()
 
 
 def loss(trouble: str, load: Load, service: Service) -> float:

@@ -13,7 +13,7 @@ USUAL_ERROR_RATE = 0.001
 
 class Service:
     def __init__(self, trouble: Trouble, load: Load) -> None:
-        self.served: list[float] = []  # When each of those requests was due.
+        self.served: set[float] = set()  # When each of those requests was due. Two attempts count once.
         self._trouble = trouble
         self._rng = random.Random(load.seed)
         workers = math.ceil(2 * HOSTS * load.rate * LATENCY / INSTANCES)  # Up to about half are busy.
@@ -26,7 +26,7 @@ class Service:
                 _, host, start, due = head.split()[1].split(b"/")
                 succeeded = await self._work(Call(int(host), instance, float(due)), reader)
                 if succeeded and time.monotonic() - float(start) - float(due) <= DEADLINE:
-                    self.served.append(float(due))
+                    self.served.add(float(due))
                 status = b"200 OK" if succeeded else b"500 Internal Server Error"
                 writer.write(b"HTTP/1.1 %b\r\nContent-Length: 0\r\n\r\n" % status)
 

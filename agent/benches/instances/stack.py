@@ -28,7 +28,7 @@ class Stack:
         # The user's own agent settings must not affect a run.
         self._environment = {"HOME": str(folder), "PATH": os.environ["PATH"]}
 
-    def start_host(self, host: int, instances: Ports) -> Host:
+    def start_host(self, host: int, instances: Ports, repeatable: bool) -> Host:
         with socket.socket(type=socket.SOCK_DGRAM) as probe:
             probe.bind(("127.0.0.1", 0))
             gossip = f"127.0.0.1:{probe.getsockname()[1]}"
@@ -37,7 +37,7 @@ class Stack:
             "no-gossip": self._start_agent(f"no-gossip-{host}", "--gossip-listen=off"),
         }
         self._seeds.append(f"--seed={gossip}")
-        return Host(host, agents, instances | self._start_envoy(f"envoy-{host}", instances))
+        return Host(host, agents, instances | self._start_envoy(f"envoy-{host}", instances, repeatable))
 
     def check(self) -> None:
         """A library also chooses without its agent, which must not pass for a result."""
@@ -54,7 +54,7 @@ class Stack:
         self._await_listener(name, socket.AF_UNIX, str(path))
         return path
 
-    def _start_envoy(self, name: str, instances: Ports) -> Ports:
+    def _start_envoy(self, name: str, instances: Ports, repeatable: bool) -> Ports:
         with ExitStack() as probes:
             listeners = {
                 (trouble, balancer): [probes.enter_context(socket.create_server(("127.0.0.1", 0))).getsockname()[1]]
@@ -62,7 +62,7 @@ class Stack:
                 if balancer in OUTLIER_DETECTION
             }
         config = self._folder / f"{name}.json"
-        config.write_text(json.dumps(bootstrap(listeners, instances)))
+        config.write_text(json.dumps(bootstrap(listeners, instances, repeatable)))
         self._spawn(name, "envoy", "--config-path", config, "--concurrency", "1", "--disable-hot-restart")
         for (port,) in listeners.values():
             self._await_listener(name, socket.AF_INET, ("127.0.0.1", port))

@@ -45,6 +45,7 @@ Ports = dict[tuple[str, str], list[int]]
 class Load:
     seed: int
     rate: int  # Requests a second on each host.
+    repeatable: bool  # Whether a request may get a second attempt.
 
     def arrivals(self, trouble: str, host: int) -> Iterator[float]:
         """Poisson arrivals, which are the same for all balancers."""
