@@ -1,6 +1,6 @@
-# Two of three busy instances are dead, and the survivor's queue outgrows the timeout before quiet hosts notice it.
+# Two of three busy instances are dead, and the service trips.
 #
-# The service trips, and its recovery must not overload the survivor again.
+# The queue of the survivor outgrows the timeout before quiet hosts notice it. The recovery must not overload it again.
 name: instance-full-trip
 twin: choice
 duration: 90s

@@ -1,4 +1,6 @@
-# Three of four busy instances are dead. The survivor still has a queue when they return, which must not keep calls rejected.
+# Three of four busy instances are dead.
+#
+# The survivor still has a queue when they return, which must not keep calls rejected.
 name: instance-most-dead
 twin: choice
 duration: 90s
