@@ -3,7 +3,7 @@
   <modelVersion>4.0.0</modelVersion>
   <groupId>breakerd</groupId>
   <artifactId>breakerd-parent</artifactId>
-  <version>0.2.2</version>
+  <version>0.2.3</version>
   <packaging>pom</packaging>
   <description>Guards calls with the circuit breakers of the host's breakerd agent</description>
   <licenses>
@@ -170,6 +170,17 @@
                 <configuration>
                   <file>${project.build.directory}/${project.build.finalName}.jar</file>
                   <pomFile>${project.build.directory}/earlier-versions/0.2.1.xml</pomFile>
+                </configuration>
+              </execution>
+              <execution>
+                <id>version-0.2.2</id>
+                <phase>install</phase>
+                <goals>
+                  <goal>install-file</goal>
+                </goals>
+                <configuration>
+                  <file>${project.build.directory}/${project.build.finalName}.jar</file>
+                  <pomFile>${project.build.directory}/earlier-versions/0.2.2.xml</pomFile>
                 </configuration>
               </execution>
             </executions>

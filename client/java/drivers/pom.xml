@@ -4,7 +4,7 @@
   <parent>
     <groupId>breakerd</groupId>
     <artifactId>breakerd-parent</artifactId>
-    <version>0.2.2</version>
+    <version>0.2.3</version>
   </parent>
   <artifactId>breakerd-driver-tests</artifactId>
   <dependencies>
