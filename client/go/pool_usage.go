@@ -45,9 +45,6 @@ func (u *poolUse) usage(request *scope.Call, queued int64) usage {
 	if request != nil {
 		queued = 0 // It is left out with its scope.
 	}
-	if s.connections.size > 0 {
-		inName.Parallel = 0
-	}
 	// Plain calls may begin or end between these readings.
 	own := max(s.held()-inService.Excess.InFlight, 0)
 	return usage{
@@ -62,5 +59,6 @@ func (u *poolUse) usage(request *scope.Call, queued int64) usage {
 		parallel:      inName.Parallel,
 		isScoped:      request != nil,
 		hasCall:       inName.Own.InFlight > 0,
+		hasPool:       s.connections.size > 0,
 	}
 }

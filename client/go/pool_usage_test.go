@@ -137,7 +137,7 @@ func TestServicePoolCountsEachCallOfARequest(t *testing.T) {
 	last := p.hold(request, "pay/a", 7)
 	result := p.wait(request, "pay/a")
 	p.expectUse(7, 1)
-	p.expectSeen("pay/a", usage{total: 1, own: 1, endpoint: 1, scoped: 1})
+	p.expectSeen("pay/a", usage{total: 1, own: 1, endpoint: 1, scoped: 1, parallel: 6, hasPool: true})
 	p.hold(newRequest(), "pay/b", 1).report(Outcome{Result: Success})
 	if batch, _ := p.nextBatch(); !strings.Contains(string(batch), "pool\tpay/a\t8\toption\t0\t0\t7\t") {
 		t.Errorf("sent %q", batch)

@@ -29,6 +29,8 @@ const allowCall, rejectCall admission = -1, -2
 type reserve struct {
 	// firstUntil is when the latest of the first samples ended. Calls that began earlier count too.
 	firstUntil time.Duration
+	// fanOutUntil is until when a slow fan-out in scopes may exceed the share.
+	fanOutUntil time.Duration
 
 	samples                int64
 	usual                  time.Duration
@@ -130,6 +132,11 @@ func (r *reserve) admit(e *endpoint, now time.Duration, u usage) admission {
 	if r.passesInCrowd(e, now, u) || r.mayFill() {
 		return allowCall
 	}
+	// Parallel calls that are slow but answered do not hang, so the wait begins again.
+	if r.passesAsSlowFanOut(e, now, u) {
+		r.shortage, e.shortage = nil, nil
+		return allowCall
+	}
 	// Within its share, it leaves workers to the others.
 	requests := u
 	u = r.count(e, now, u)
@@ -171,7 +178,7 @@ func (r *reserve) recordSent(e *endpoint, now time.Duration) {
 func (r *reserve) recordEnd(e *endpoint, now time.Duration, u usage, isAnswer bool, took time.Duration) {
 	e.reviewCrowds(u)
 	isShort := r.shortage != nil || !r.asConnections(e, now, u).hasRoom()
-	fillsPool := !e.hasCrowd() && r.queue.peak == 0 && isShort && (u.parallel == 0 || !u.hasRoom())
+	fillsPool := !e.hasCrowd() && r.queue.peak == 0 && isShort && (!u.mayHoldConnections() || !u.hasRoom())
 	isFirst := isAnswer && r.samples < firstSamples && r.nextSampleAt <= now+sampleEvery
 	if isFirst {
 		r.firstUntil = now
@@ -191,7 +198,7 @@ func (r *reserve) recordEnd(e *endpoint, now time.Duration, u usage, isAnswer bo
 	}
 	isNeeded := isShort || e.shortage != nil
 	if isAnswer {
-		if e.answeringUntil = 0; isNeeded || e.answerDue != 0 {
+		if e.answeringUntil = 0; isNeeded || e.answerDue != 0 || u.isWide() {
 			e.answeringUntil = now + max(took, slow)
 		}
 		e.answeredAt, e.answerDue = now, 0
@@ -253,11 +260,29 @@ func (r *reserve) passesInCrowd(e *endpoint, now time.Duration, u usage) bool {
 	c.isFanOut = c.isFanOut || !u.isScoped && r.queue.hasSettled(now, u, r.patience())
 
 	// The first answers may belong to calls from before a lock, and long ones may be queueing for connections.
-	keepsUp := now < e.answeringUntil && e.answeringUntil <= e.answeredAt+r.patience()*2
-	isAnswering := keepsUp && e.answeredAt > r.queue.since+r.slow()
+	isAnswering := r.keepsUp(e, now) && e.answeredAt > r.queue.since+r.slow()
 	areSiblingsStuck := now >= since+r.patience() && u.own > u.endpoint
 	hasHealthySibling := c.isOvertaken || r.hasSibling(e, now) && !areSiblingsStuck
 	return isAnswering || !r.hasHung && (c.isFanOut || !hasHealthySibling)
+}
+
+// passesAsSlowFanOut does not count quick answers, because they also come while some of the calls hang.
+func (r *reserve) passesAsSlowFanOut(e *endpoint, now time.Duration, u usage) bool {
+	if r.hasHung || e.isRejected {
+		return false
+	}
+	isSlow := e.answeringUntil > e.answeredAt+r.slow()
+	if u.isWide() && isSlow && r.keepsUp(e, now) {
+		r.fanOutUntil = e.answeringUntil
+		return true
+	}
+	// Its siblings must not be left without room.
+	return u.endpoint == 0 && now < r.fanOutUntil
+}
+
+// keepsUp returns whether the name's latest answer is fresh, and took at most two waits.
+func (r *reserve) keepsUp(e *endpoint, now time.Duration) bool {
+	return now < e.answeringUntil && e.answeringUntil <= e.answeredAt+r.patience()*2
 }
 
 // count returns the use that counts against a name.
@@ -274,7 +299,7 @@ func (r *reserve) count(e *endpoint, now time.Duration, u usage) usage {
 
 // asConnections serves programs that have stated their connections as the size. A locked table must leave some to its siblings.
 func (r *reserve) asConnections(e *endpoint, now time.Duration, u usage) usage {
-	if r.hasSibling(e, now) {
+	if u.mayHoldConnections() && r.hasSibling(e, now) {
 		return u.withParallelCalls()
 	}
 	return u

@@ -19,6 +19,7 @@ type reserveStep struct {
 	ScopedWaiting                           int64 `json:"scoped_waiting"`
 	IsScoped                                bool  `json:"is_scoped"`
 	HasCall                                 bool  `json:"has_call"`
+	HasPool                                 bool  `json:"has_pool"`
 	Known                                   [3]int64
 	Expect                                  any
 }
@@ -28,7 +29,7 @@ func (s reserveStep) run(t *testing.T, service *serviceUse, name *poolUse) any {
 	at := time.Duration(s.At) * time.Millisecond
 	u := usage{
 		cmp.Or(s.Workers, 32), s.Own + s.Others, s.Own, s.Own - s.Siblings, s.Waiting, s.OwnWaiting,
-		s.Scoped, s.ScopedWaiting, s.Parallel, s.IsScoped, s.HasCall,
+		s.Scoped, s.ScopedWaiting, s.Parallel, s.IsScoped, s.HasCall, s.HasPool,
 	}
 	held := heldConnections{u.own + s.Calls, u.endpoint + s.Calls}
 	switch s.Op {

@@ -9,7 +9,7 @@ type usage struct {
 	workers, total, own, endpoint   int64
 	waiting, ownWaiting             int64
 	scoped, scopedWaiting, parallel int64
-	isScoped, hasCall               bool
+	isScoped, hasCall, hasPool      bool
 }
 
 func (u usage) spare() int64 {
@@ -27,6 +27,11 @@ func (u usage) hasExtendedRoom() bool {
 // isCrowded returns whether the service has more requests than there are workers, with the one that asks.
 func (u usage) isCrowded() bool {
 	return u.own+u.ownWaiting >= u.workers
+}
+
+// isWide returns whether the call is in a scope, and the name's parallel calls make the calls outnumber the workers.
+func (u usage) isWide() bool {
+	return u.isScoped && u.parallel > 0 && u.own+u.ownWaiting+u.parallel >= u.workers
 }
 
 func (u usage) unscopedWaiting() int64 {
@@ -50,6 +55,11 @@ func (u usage) withoutBackground() usage {
 		u.waiting, u.ownWaiting = max(u.waiting-u.unscopedWaiting(), 0), u.scopedWaiting
 	}
 	return u
+}
+
+// mayHoldConnections returns whether the name has parallel calls that may hold connections which were stated as workers.
+func (u usage) mayHoldConnections() bool {
+	return u.parallel > 0 && !u.hasPool
 }
 
 // withParallelCalls counts the name's parallel calls as connections, and expects as many of the request that asks. Once

@@ -14,6 +14,8 @@
 //!    code `pool_full`. So are later calls without room, until one does. Probes pass at doubling intervals.
 //! 4. **More requests than workers are a *crowd*.** It shows that the size is not that of a thread pool, so no worker
 //!    needs a reserve. A name is then held back only while it does not answer and a sibling does.
+//! 5. **Scopes whose parallel calls outnumber the workers pass** while their name answers slowly, but within two of those
+//!    waits, and has not been rejected. So does a sibling with no call in flight.
 //!
 //! A single worker has no reserve, and neither has a service that usually fills the pool. [`Reserve::admit`] lists the
 //! steps. A service's own pool comes first (`reserve/service_pool.rs`), and `pool.rs` says when the rules apply.
@@ -63,6 +65,8 @@ pub struct Reserve {
     agent_due: Option<Duration>,
     /// Whether the latest call was slow and got no answer.
     has_hung: bool,
+    /// Until when a slow fan-out in scopes may exceed the share.
+    fan_out_until: Duration,
     queue: Option<Queue>,
     /// The `prompt_at` of the last two names that answered in time, the latest first.
     prompt_at: [Option<Duration>; 2],
@@ -188,6 +192,11 @@ impl Reserve {
         if self.passes_in_crowd(endpoint, now, usage, queue) || self.may_fill(endpoint) {
             return Admission::Allow;
         }
+        // Parallel calls that are slow but answered do not hang, so the wait begins again.
+        if self.passes_as_slow_fan_out(endpoint, now, usage) {
+            (self.shortage, endpoint.shortage) = (None, None);
+            return Admission::Allow;
+        }
         // Within its share, it leaves workers to the others.
         let (requests, usage) = (usage, self.count(endpoint, now, usage));
         let (strict, may_extend) = self.share(endpoint, now, usage);
@@ -225,7 +234,7 @@ impl Reserve {
         let is_answer = ending == Ending::Answer;
         let is_short = self.shortage.is_some() || !self.as_connections(endpoint, now, usage).has_room();
         let is_crowded = endpoint.has_crowd() || self.queue.is_some_and(|queue| queue.peak > 0);
-        let fills_pool = !is_crowded && if usage.parallel > 0 { !usage.has_room() } else { is_short };
+        let fills_pool = !is_crowded && if usage.may_hold_connections() { !usage.has_room() } else { is_short };
         let is_first = is_answer && self.samples < FIRST_SAMPLES && self.next_sample_at <= now + SAMPLE_EVERY;
         if is_first {
             self.first_until = now;
@@ -244,7 +253,7 @@ impl Reserve {
         endpoint.suspect_until = if is_slow { now + took } else { Duration::ZERO };
         let is_needed = is_short || endpoint.shortage.is_some();
         if is_answer {
-            let is_awaited = endpoint.answer_due.take().is_some() || is_needed;
+            let is_awaited = endpoint.answer_due.take().is_some() || is_needed || usage.is_wide();
             endpoint.answering_until = if is_awaited { now + took.max(slow) } else { Duration::ZERO };
             endpoint.answered_at = now;
         }
@@ -309,12 +318,29 @@ impl Reserve {
         endpoint.crowds[kind] = Some(crowd);
 
         // The first answers may belong to calls from before a lock, and long ones may be queueing for connections.
-        let keeps_up =
-            now < endpoint.answering_until && endpoint.answering_until <= endpoint.answered_at + self.patience() * 2;
-        let is_answering = keeps_up && endpoint.answered_at > queue.since + self.slow();
+        let is_answering = self.keeps_up(endpoint, now) && endpoint.answered_at > queue.since + self.slow();
         let are_siblings_stuck = now >= since + self.patience() && usage.own > usage.endpoint;
         let has_healthy_sibling = crowd.is_overtaken || self.has_sibling(endpoint, now) && !are_siblings_stuck;
         is_answering || !self.has_hung && (crowd.is_fan_out || !has_healthy_sibling)
+    }
+
+    /// Quick answers do not count, because they also come while some of the calls hang.
+    fn passes_as_slow_fan_out(&mut self, endpoint: &Endpoint, now: Duration, usage: Usage) -> bool {
+        if self.has_hung || endpoint.is_rejected {
+            return false;
+        }
+        let is_slow = endpoint.answering_until > endpoint.answered_at + self.slow();
+        if usage.is_wide() && is_slow && self.keeps_up(endpoint, now) {
+            self.fan_out_until = endpoint.answering_until;
+            return true;
+        }
+        // Its siblings must not be left without room.
+        usage.endpoint == 0 && now < self.fan_out_until
+    }
+
+    /// Whether the name's latest answer is fresh, and took at most two waits.
+    fn keeps_up(&self, endpoint: &Endpoint, now: Duration) -> bool {
+        now < endpoint.answering_until && endpoint.answering_until <= endpoint.answered_at + self.patience() * 2
     }
 
     /// Returns the use that counts against a name.
@@ -326,7 +352,11 @@ impl Reserve {
 
     /// Programs have stated their connections as the size. A locked table must then leave some to its siblings.
     fn as_connections(&self, endpoint: &Endpoint, now: Duration, usage: Usage) -> Usage {
-        if self.has_sibling(endpoint, now) { usage.with_parallel_calls() } else { usage }
+        if usage.may_hold_connections() && self.has_sibling(endpoint, now) {
+            usage.with_parallel_calls()
+        } else {
+            usage
+        }
     }
 
     /// Returns the use that must fit the share, and whether the larger share will do. A name that has just been slow does

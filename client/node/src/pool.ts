@@ -190,9 +190,10 @@ export class PoolUse {
       ownWaiting: service.scopes.otherWaiters(service.waiting - self, inService),
       scoped: service.scopes.holding - inService.holds,
       scopedWaiting: service.scopes.waiting - inService.waits,
-      parallel: service.connections.size > 0 ? 0 : this.held - inName.inFlight - endpoint,
+      parallel: this.held - inName.inFlight - endpoint,
       isScoped: request !== undefined,
       hasCall: inName.inFlight > 0,
+      hasPool: service.connections.size > 0,
     };
   }
 

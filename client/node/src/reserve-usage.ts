@@ -20,6 +20,7 @@ export interface Usage extends Held {
   readonly parallel: number;
   readonly isScoped: boolean;
   readonly hasCall: boolean;
+  readonly hasPool: boolean;
 }
 
 function spare({ workers, total }: Held): number {
@@ -37,6 +38,11 @@ export function hasExtendedRoom(held: Held): boolean {
 /** Whether the service has more requests than there are workers, with the one that asks. */
 export function isCrowded({ workers, own, ownWaiting }: Usage): boolean {
   return own + ownWaiting >= workers;
+}
+
+/** Whether the call is in a scope, and the name's parallel calls make the calls outnumber the workers. */
+export function isWide({ workers, own, ownWaiting, parallel, isScoped }: Usage): boolean {
+  return isScoped && parallel > 0 && own + ownWaiting + parallel >= workers;
 }
 
 export function unscopedWaiting({ ownWaiting, scopedWaiting }: Usage): number {
@@ -62,6 +68,11 @@ export function withoutBackground(usage: Usage): Usage {
     waiting: Math.max(usage.waiting - unscopedWaiting(usage), 0),
     ownWaiting: usage.scopedWaiting,
   };
+}
+
+/** Whether the name has parallel calls that may hold connections which were stated as workers. */
+export function mayHoldConnections({ parallel, hasPool }: Usage): boolean {
+  return parallel > 0 && !hasPool;
 }
 
 /**

@@ -6,6 +6,8 @@ import {
   hasExtendedRoom,
   hasRoom,
   isCrowded,
+  isWide,
+  mayHoldConnections,
   type Usage,
   withMore,
   withoutBackground,
@@ -90,6 +92,8 @@ export class Reserve {
   private firstUntil = 0;
   private agentDue: number | undefined;
   private hasHung = false;
+  /** Until when a slow fan-out in scopes may exceed the share. */
+  private fanOutUntil = 0;
   private queue: Queue | undefined;
   private promptAt: readonly [number, number] = [NEVER, NEVER];
 
@@ -123,6 +127,11 @@ export class Reserve {
     usage = withoutBackground(usage);
     // A reserve would only slow down a batch job or a crowd.
     if (this.passesInCrowd(endpoint, now, usage, queue) || this.mayFill) return "allow";
+    // Parallel calls that are slow but answered do not hang, so the wait begins again.
+    if (this.passesAsSlowFanOut(endpoint, now, usage)) {
+      this.shortage = endpoint.shortage = undefined;
+      return "allow";
+    }
     // Within its share, it leaves workers to the others.
     const requests = usage;
     usage = this.count(endpoint, now, usage);
@@ -152,7 +161,8 @@ export class Reserve {
   recordEnd(endpoint: Endpoint, now: number, usage: Usage, isAnswer: boolean, took: number): void {
     endpoint.reviewCrowds(usage);
     const isShort = this.shortage !== undefined || !hasRoom(this.asConnections(endpoint, now, usage));
-    const fillsPool = !endpoint.hasCrowd && !this.queue?.peak && (usage.parallel > 0 ? !hasRoom(usage) : isShort);
+    const fillsPool =
+      !endpoint.hasCrowd && !this.queue?.peak && (mayHoldConnections(usage) ? !hasRoom(usage) : isShort);
     const isFirst = isAnswer && this.samples < FIRST_SAMPLES && this.nextSampleAt <= now + SAMPLE_EVERY_MS;
     if (isFirst) this.firstUntil = now;
     if (isFirst || (isAnswer && Math.max(now - took, 0) < this.firstUntil)) this.learn(now, took, fillsPool);
@@ -165,7 +175,8 @@ export class Reserve {
     const isNeeded = isShort || endpoint.shortage !== undefined;
     if (isAnswer) {
       endpoint.answeredAt = now;
-      endpoint.answeringUntil = isNeeded || endpoint.answerDue !== undefined ? now + Math.max(took, slow) : 0;
+      const isAwaited = isNeeded || endpoint.answerDue !== undefined || isWide(usage);
+      endpoint.answeringUntil = isAwaited ? now + Math.max(took, slow) : 0;
       endpoint.answerDue = undefined;
     }
     // A crowd of slow calls has been served, so the next one may wait again.
@@ -218,11 +229,27 @@ export class Reserve {
     crowd.isFanOut ||= !usage.isScoped && queue.hasSettled(now, usage, this.patience);
 
     // The first answers may belong to calls from before a lock, and long ones may be queueing for connections.
-    const keepsUp = now < endpoint.answeringUntil && endpoint.answeringUntil <= endpoint.answeredAt + this.patience * 2;
-    const isAnswering = keepsUp && endpoint.answeredAt > queue.since + this.slow;
+    const isAnswering = this.keepsUp(endpoint, now) && endpoint.answeredAt > queue.since + this.slow;
     const areSiblingsStuck = now >= since + this.patience && usage.own > usage.endpoint;
     const hasHealthySibling = crowd.isOvertaken || (this.hasSibling(endpoint, now) && !areSiblingsStuck);
     return isAnswering || (!this.hasHung && (crowd.isFanOut || !hasHealthySibling));
+  }
+
+  /** Quick answers do not count, because they also come while some of the calls hang. */
+  private passesAsSlowFanOut(endpoint: Endpoint, now: number, usage: Usage): boolean {
+    if (this.hasHung || endpoint.isRejected) return false;
+    const isSlow = endpoint.answeringUntil > endpoint.answeredAt + this.slow;
+    if (isWide(usage) && isSlow && this.keepsUp(endpoint, now)) {
+      this.fanOutUntil = endpoint.answeringUntil;
+      return true;
+    }
+    // Its siblings must not be left without room.
+    return usage.endpoint === 0 && now < this.fanOutUntil;
+  }
+
+  /** Whether the name's latest answer is fresh, and took at most two waits. */
+  private keepsUp(endpoint: Endpoint, now: number): boolean {
+    return now < endpoint.answeringUntil && endpoint.answeringUntil <= endpoint.answeredAt + this.patience * 2;
   }
 
   /** Returns the use that counts against a name. */
@@ -234,7 +261,7 @@ export class Reserve {
 
   /** Programs have stated their connections as the size. A locked table must then leave some to its siblings. */
   private asConnections(endpoint: Endpoint, now: number, usage: Usage): Usage {
-    return this.hasSibling(endpoint, now) ? withParallelCalls(usage) : usage;
+    return mayHoldConnections(usage) && this.hasSibling(endpoint, now) ? withParallelCalls(usage) : usage;
   }
 
   /**

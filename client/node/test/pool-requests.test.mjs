@@ -101,8 +101,8 @@ test("a service's own pool counts each call of a request", async (context) => {
   const calls = request("pay/a", 8);
   await sibling();
   assert.deepEqual([client.agent.tally("pay/a").use.held, pool.waiting], [7, 1]);
-  assert.deepEqual(seen("pay/a"), { total: 1, own: 1, endpoint: 1, scoped: 1 });
+  assert.deepEqual(seen("pay/a"), { total: 1, own: 1, endpoint: 1, scoped: 1, parallel: 6, hasPool: true });
   await release();
   await calls;
-  assert.deepEqual(seen("pay/a"), {});
+  assert.deepEqual(seen("pay/a"), { hasPool: true });
 });

@@ -13,9 +13,9 @@ assert.ok(cases.length > 0);
 function runStep(reserve, pool, { endpoint, pooled }, step) {
   const { op, at, workers = 32, own = 0, others = 0, siblings = 0, waiting = 0, own_waiting: ownWaiting = 0 } = step;
   const { scoped = 0, scoped_waiting: scopedWaiting = 0, parallel = 0, calls = 0 } = step;
-  const { is_scoped: isScoped = false, has_call: hasCall = false } = step;
+  const { is_scoped: isScoped = false, has_call: hasCall = false, has_pool: hasPool = false } = step;
   const counts = { workers, total: own + others, own, endpoint: own - siblings, waiting, ownWaiting };
-  const usage = { ...counts, scoped, scopedWaiting, parallel, isScoped, hasCall };
+  const usage = { ...counts, scoped, scopedWaiting, parallel, isScoped, hasCall, hasPool };
   const held = { own: own + calls, endpoint: usage.endpoint + calls };
   if (op === "admit") return reserve.admit(endpoint, at, usage);
   if (op === "await") return reserve.awaitsAgent(at, usage) ?? "allow";

@@ -289,8 +289,8 @@ class Worker:
             waiting = pool.waiting_requests - (scope.waits_at(pool) if scope else self._is_waiting)
             own_waiting = service.waiting_requests - (scope.waits_at(service) if scope else self._is_waiting)
             scoped_waiting = service.waiting_scopes - (scope.waits_at(service) if scope else 0)
-        # A server's threads are not connections, and a service's own pool counts those by itself.
-        if account.parallel and not (account.connections or pool.size.source == SERVER):
+        # A server's threads are not connections, and parallel calls do not lift their reserve.
+        if account.parallel and pool.size.source != SERVER:
             parallel = account.parallel - (scope.in_flight.get(account, 1) - 1 if scope else 0)
         return Usage(
             pool.workers,
@@ -304,6 +304,7 @@ class Worker:
             parallel,
             scope is not None,
             account in own,
+            bool(account.connections),
         )
 
     def rest_of_request(self, calls: Iterable[Worker]) -> list[Worker]:

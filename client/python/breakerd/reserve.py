@@ -23,9 +23,10 @@ class Usage(NamedTuple):
     own_waiting: int = 0
     scoped: int = 0  # How many of `own` and of `own_waiting` are scopes.
     scoped_waiting: int = 0
-    parallel: int = 0  # The calls in flight to this name beyond one for each request; 0 if the service states its pool.
+    parallel: int = 0  # The calls in flight to this name beyond one for each request; 0 if the size is a server's.
     is_scoped: bool = False  # Whether the call is in a scope, and whether its request has a call in flight to this name.
     has_call: bool = False
+    has_pool: bool = False  # Whether the service states its own pool, which then counts its connections.
 
     def spare(self) -> int:
         """Returns the workers that would remain after one more request."""
@@ -51,6 +52,10 @@ class Usage(NamedTuple):
         """Returns whether the service has more requests than there are workers, with the one that asks."""
         return self.own + self.own_waiting >= self.workers
 
+    def is_wide(self) -> bool:
+        """Returns whether the call is in a scope, and the name's parallel calls make the calls outnumber the workers."""
+        return self.is_scoped and self.parallel > 0 and self.own + self.own_waiting + self.parallel >= self.workers
+
     def unscoped_waiting(self) -> int:
         """Returns the service's waiting calls without a scope."""
         return self.own_waiting - self.scoped_waiting
@@ -66,6 +71,10 @@ class Usage(NamedTuple):
             waiting=max(self.waiting - self.unscoped_waiting(), 0),
             own_waiting=self.scoped_waiting,
         )
+
+    def may_hold_connections(self) -> bool:
+        """Returns whether the name has parallel calls that may hold connections which were stated as workers."""
+        return self.parallel > 0 and not self.has_pool
 
     def with_parallel_calls(self) -> Usage:
         """Counts the name's parallel calls as connections, with as many for the request that asks, while they fit the pool."""
@@ -152,6 +161,7 @@ class Reserve:
     first_until: int = 0  # When the latest of the first samples ended. Calls that began earlier count too.
     agent_due: int | None = None  # Until when calls wait for the agent's first reply; 0 once it has come.
     has_hung: bool = False  # Whether the latest call was slow and got no answer.
+    fan_out_until: int = 0  # Until when a slow fan-out in scopes may exceed the share.
     queue: _Queue | None = None
     prompt_at: tuple[int | None, int | None] = (None, None)  # Of the last two names that answered in time, the latest first.
     shortage: _Shortage | None = None
@@ -186,6 +196,10 @@ class Reserve:
         # A reserve would only slow down a batch job or a crowd.
         if self._passes_in_crowd(endpoint, now, usage, queue) or self._may_fill(endpoint):
             return ALLOW
+        # Parallel calls that are slow but answered do not hang, so the wait begins again.
+        if self._passes_as_slow_fan_out(endpoint, now, usage):
+            self.shortage = endpoint.shortage = None
+            return ALLOW
         # Within its share, it leaves workers to the others.
         requests, usage = usage, self._count(endpoint, now, usage)
         strict, may_extend = self._share(endpoint, now, usage)
@@ -217,7 +231,7 @@ class Reserve:
         endpoint.review_crowds(usage)
         is_short = self.shortage is not None or not self._as_connections(endpoint, now, usage).has_room()
         is_crowded = endpoint.crowds or (self.queue and self.queue.peak)
-        fills_pool = not is_crowded and (not usage.has_room() if usage.parallel else is_short)
+        fills_pool = not is_crowded and (not usage.has_room() if usage.may_hold_connections() else is_short)
         is_first = is_answer and self.samples < FIRST_SAMPLES and self.next_sample_at <= now + SAMPLE_EVERY
         if is_first:
             self.first_until = now
@@ -233,7 +247,7 @@ class Reserve:
         endpoint.suspect_until = now + took if is_slow else 0
         is_needed = is_short or endpoint.shortage is not None
         if is_answer:
-            is_awaited = is_needed or endpoint.answer_due is not None
+            is_awaited = is_needed or endpoint.answer_due is not None or usage.is_wide()
             endpoint.answering_until = now + max(took, slow) if is_awaited else 0
             endpoint.answered_at, endpoint.answer_due = now, None
         # A crowd of slow calls has been served, so the next one may wait again.
@@ -276,11 +290,24 @@ class Reserve:
         crowd.is_overtaken |= (self._sibling_prompt_at(endpoint) or 0) > since + self.slow()
         crowd.is_fan_out |= not usage.is_scoped and queue.has_settled(now, usage, self.patience())
         # The first answers may belong to calls from before a lock, and long ones may be queueing for connections.
-        keeps_up = now < endpoint.answering_until <= endpoint.answered_at + self.patience() * 2
-        is_answering = keeps_up and endpoint.answered_at > queue.since + self.slow()
+        is_answering = self._keeps_up(endpoint, now) and endpoint.answered_at > queue.since + self.slow()
         are_siblings_stuck = now >= since + self.patience() and usage.own > usage.endpoint
         has_healthy_sibling = crowd.is_overtaken or (self._has_sibling(endpoint, now) and not are_siblings_stuck)
         return is_answering or (not self.has_hung and (crowd.is_fan_out or not has_healthy_sibling))
+
+    def _passes_as_slow_fan_out(self, endpoint: Endpoint, now: int, usage: Usage) -> bool:
+        """Quick answers do not count, because they also come while some of the calls hang."""
+        if self.has_hung or endpoint.is_rejected:
+            return False
+        is_slow = endpoint.answering_until > endpoint.answered_at + self.slow()
+        if usage.is_wide() and is_slow and self._keeps_up(endpoint, now):
+            self.fan_out_until = endpoint.answering_until
+            return True
+        # Its siblings must not be left without room.
+        return usage.endpoint == 0 and now < self.fan_out_until
+
+    def _keeps_up(self, endpoint: Endpoint, now: int) -> bool:
+        return now < endpoint.answering_until <= endpoint.answered_at + self.patience() * 2
 
     def _may_fill(self, endpoint: Endpoint) -> bool:
         has_backlog = self.is_task_queue and endpoint.is_extended
@@ -293,7 +320,7 @@ class Reserve:
         return usage.alone() if usage.total + usage.waiting >= usage.workers else usage
 
     def _as_connections(self, endpoint: Endpoint, now: int, usage: Usage) -> Usage:
-        return usage.with_parallel_calls() if usage.parallel and self._has_sibling(endpoint, now) else usage
+        return usage.with_parallel_calls() if usage.may_hold_connections() and self._has_sibling(endpoint, now) else usage
 
     def _share(self, endpoint: Endpoint, now: int, usage: Usage) -> tuple[Usage, bool]:
         """Returns the use that must fit the share, and whether the larger share will do."""

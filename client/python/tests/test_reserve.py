@@ -20,7 +20,8 @@ def run_step(reserve: Reserve, pool: ServicePool, endpoint: Endpoint, name: Pool
     step = defaultdict(int, {"workers": 32} | step)
     now, own = step["at"] * MS, step["own"]
     usage = Usage(step["workers"], own + step["others"], own, own - step["siblings"], step["waiting"], step["own_waiting"])
-    usage = usage._replace(**{key: step[key] for key in ("scoped", "scoped_waiting", "parallel", "is_scoped", "has_call")})
+    keys = ("scoped", "scoped_waiting", "parallel", "is_scoped", "has_call", "has_pool")
+    usage = usage._replace(**{key: step[key] for key in keys})
     held = (own + step["calls"], usage.endpoint + step["calls"])
     match step["op"]:
         case "admit" | "pool_admit" as op:

@@ -122,7 +122,7 @@ class ScopeCounts(Stage):
         permits += [*Request().acquire(pay, 2), contextvars.Context().run(orders.acquire)]
         self.assertEqual(self.usage(permits[0]), Usage(32, 3, 2, 2, scoped=1, parallel=2, is_scoped=True, has_call=True))
         self.caller.service("db", pool=100)
-        self.assertEqual(self.usage(permits[0]).parallel, 0)
+        self.assertFalse(self.usage(permits[0]).may_hold_connections())
 
     def test_the_threads_of_a_server_are_not_connections(self) -> None:
         with mock.patch.object(sizes, "current", return_value=sizes.Size(32, sizes.SERVER)):

@@ -409,9 +409,9 @@ impl Ledger {
         let is_counted = u32::from(is_waiting && request.is_none());
         let [waiting, own_waiting] = [self.waiting, root.waiting].map(|calls| calls - is_counted);
         let (workers, total, own, endpoint) = (self.size.workers, self.total, root.held, share.held());
-        let calls = Usage { workers, total, own, endpoint, waiting, own_waiting, ..Usage::default() };
-        let usage = self.scopes.by_request(calls, request, self.place(service));
-        Usage { parallel: if root.connections().is_some() { 0 } else { usage.parallel }, ..usage }
+        let has_pool = root.connections().is_some();
+        let calls = Usage { workers, total, own, endpoint, waiting, own_waiting, has_pool, ..Usage::default() };
+        self.scopes.by_request(calls, request, self.place(service))
     }
 
     /// Applies the rule in the service's mode.

@@ -106,6 +106,7 @@ impl Scopes {
             parallel: name.calls.in_flight - own_calls - name.holding,
             is_scoped: scope.is_some(),
             has_call: own_calls > 0,
+            has_pool: calls.has_pool,
         }
     }
 

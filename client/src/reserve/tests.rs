@@ -38,6 +38,7 @@ fn run_step(
         parallel: number("parallel"),
         is_scoped: step["is_scoped"] == true,
         has_call: step["has_call"] == true,
+        has_pool: step["has_pool"] == true,
     };
     let held = Connections { own: own + number("calls"), endpoint: usage.endpoint + number("calls") };
     match step["op"].as_str().unwrap() {

@@ -17,11 +17,13 @@ pub struct Usage {
     /// How many of `own` and of `own_waiting` are scopes.
     pub scoped: u32,
     pub scoped_waiting: u32,
-    /// The calls in flight to this name beyond one for each request. It is zero if the service states its own pool.
+    /// The calls in flight to this name beyond one for each request.
     pub parallel: u32,
     /// Whether the call that asks is in a scope, and whether that scope has a call in flight to this name.
     pub is_scoped: bool,
     pub has_call: bool,
+    /// Whether the service states its own pool, which then counts its connections.
+    pub has_pool: bool,
 }
 
 impl Usage {
@@ -41,6 +43,11 @@ impl Usage {
     /// Whether the service has more requests than there are workers, with the one that asks.
     pub(super) fn is_crowded(self) -> bool {
         self.own + self.own_waiting >= self.workers
+    }
+
+    /// Whether the call that asks is in a scope, and the name's parallel calls make the calls outnumber the workers.
+    pub(super) fn is_wide(self) -> bool {
+        self.is_scoped && self.parallel > 0 && self.own + self.own_waiting + self.parallel >= self.workers
     }
 
     pub(super) fn unscoped_waiting(self) -> u32 {
@@ -69,6 +76,11 @@ impl Usage {
             own_waiting: self.scoped_waiting,
             ..self
         }
+    }
+
+    /// Whether the name has parallel calls that may hold connections which were stated as workers.
+    pub(super) fn may_hold_connections(self) -> bool {
+        self.parallel > 0 && !self.has_pool
     }
 
     /// Counts the name's parallel calls, as if each held a connection. The request that asks is expected to make as many as

@@ -32,6 +32,8 @@ final class Reserve {
   private long firstUntil;
   private long agentDue = NEVER;
   private boolean hasHung;
+  // Until when a slow fan-out in scopes may exceed the share.
+  private long fanOutUntil;
   private ReserveQueue queue;
   private long latestPromptAt = NEVER;
   private long earlierPromptAt = NEVER;
@@ -159,6 +161,11 @@ final class Reserve {
     if (passesInCrowd(endpoint, now, usage) || mayFill()) {
       return Admission.ALLOW;
     }
+    // Parallel calls that are slow but answered do not hang, so the wait begins again.
+    if (passesAsSlowFanOut(endpoint, now, usage)) {
+      endShortage(endpoint);
+      return Admission.ALLOW;
+    }
     // Within its share, it leaves workers to the others.
     Usage requests = usage;
     usage = count(endpoint, now, usage);
@@ -212,7 +219,7 @@ final class Reserve {
     boolean isAnswer = ending == Ending.ANSWER;
     boolean isShort = shortage != null || !asConnections(endpoint, now, usage).hasRoom();
     boolean isCrowded = endpoint.hasCrowd() || queue != null && queue.peak > 0;
-    boolean fillsPool = !isCrowded && (usage.parallel() > 0 ? !usage.hasRoom() : isShort);
+    boolean fillsPool = !isCrowded && (usage.mayHoldConnections() ? !usage.hasRoom() : isShort);
     boolean isFirst = isAnswer && samples < FIRST_SAMPLES && nextSampleAt <= now + SAMPLE_EVERY;
     if (isFirst) {
       firstUntil = now;
@@ -230,7 +237,7 @@ final class Reserve {
     endpoint.suspectUntil = isSlow ? now + took : 0;
     boolean isNeeded = isShort || endpoint.shortage != null;
     if (isAnswer) {
-      endpoint.answeringUntil = isNeeded || endpoint.answerDue != NEVER ? now + Math.max(took, slow) : 0;
+      endpoint.answeringUntil = isNeeded || endpoint.answerDue != NEVER || usage.isWide() ? now + Math.max(took, slow) : 0;
       endpoint.answeredAt = now;
       endpoint.answerDue = NEVER;
     }
@@ -284,11 +291,29 @@ final class Reserve {
     crowd.isFanOut |= !usage.isScoped() && queue.hasSettled(now, usage, patience());
 
     // The first answers may belong to calls from before a lock, and long ones may be queueing for connections.
-    boolean keepsUp = now < endpoint.answeringUntil && endpoint.answeringUntil <= endpoint.answeredAt + patience() * 2;
-    boolean isAnswering = keepsUp && endpoint.answeredAt > queue.since + slow();
+    boolean isAnswering = keepsUp(endpoint, now) && endpoint.answeredAt > queue.since + slow();
     boolean areSiblingsStuck = now >= since + patience() && usage.own() > usage.endpoint();
     boolean hasHealthySibling = crowd.isOvertaken || hasSibling(endpoint, now) && !areSiblingsStuck;
     return isAnswering || !hasHung && (crowd.isFanOut || !hasHealthySibling);
+  }
+
+  /** Quick answers do not count, because they also come while some of the calls hang. */
+  private boolean passesAsSlowFanOut(Endpoint endpoint, long now, Usage usage) {
+    if (hasHung || endpoint.isRejected) {
+      return false;
+    }
+    boolean isSlow = endpoint.answeringUntil > endpoint.answeredAt + slow();
+    if (usage.isWide() && isSlow && keepsUp(endpoint, now)) {
+      fanOutUntil = endpoint.answeringUntil;
+      return true;
+    }
+    // Its siblings must not be left without room.
+    return usage.endpoint() == 0 && now < fanOutUntil;
+  }
+
+  /** Returns whether the name's latest answer is fresh, and took at most two waits. */
+  private boolean keepsUp(Endpoint endpoint, long now) {
+    return now < endpoint.answeringUntil && endpoint.answeringUntil <= endpoint.answeredAt + patience() * 2;
   }
 
   /** Returns the use that counts against a name. */
@@ -300,7 +325,7 @@ final class Reserve {
 
   /** Programs have stated their connections as the size. A locked table must then leave some to its siblings. */
   private Usage asConnections(Endpoint endpoint, long now, Usage usage) {
-    return hasSibling(endpoint, now) ? usage.withParallelCalls() : usage;
+    return usage.mayHoldConnections() && hasSibling(endpoint, now) ? usage.withParallelCalls() : usage;
   }
 
   /** A name that has just been slow does not get the last worker, and a busy one leaves the last of the share to a sibling. */

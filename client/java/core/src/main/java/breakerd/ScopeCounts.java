@@ -49,8 +49,8 @@ final class ScopeCounts {
     int scoped = service.holding - toService.holds();
     int scopedWaiting = service.waiting - toService.waits();
     int scopedAtName = name.holding - toName.holds();
-    // The size may be that of a connection pool, unless the service states its own or the size is a server's threads.
-    boolean countsParallel = !share.hasServicePool() && !share.pool.size.isOfServer();
+    // A server's threads are not connections, and parallel calls do not lift their reserve.
+    boolean countsParallel = !share.pool.size.isOfServer();
     return new Usage(calls.workers(),
         calls.total() - pool.extraCalls() - toPool.holds(),
         calls.own() - service.all.inFlight + scoped,
@@ -59,7 +59,7 @@ final class ScopeCounts {
         calls.ownWaiting() - service.all.waiting + scopedWaiting,
         scoped, scopedWaiting,
         countsParallel ? name.all.inFlight - toName.inFlight - scopedAtName : 0,
-        scope != null, toName.inFlight > 0);
+        scope != null, toName.inFlight > 0, share.hasServicePool());
   }
 
   /** Adds calls of a scope, or removes them. */

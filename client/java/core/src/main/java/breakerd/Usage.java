@@ -5,13 +5,13 @@ package breakerd;
  * which explains the counts.
  */
 record Usage(int workers, int total, int own, int endpoint, int waiting, int ownWaiting,
-    int scoped, int scopedWaiting, int parallel, boolean isScoped, boolean hasCall) {
+    int scoped, int scopedWaiting, int parallel, boolean isScoped, boolean hasCall, boolean hasPool) {
   private static final int SHARE = 3;
   private static final int EXTENDED_SHARE = 7;
 
   /** Counts each call as a request. */
   Usage(int workers, int total, int own, int endpoint, int waiting, int ownWaiting) {
-    this(workers, total, own, endpoint, waiting, ownWaiting, 0, 0, 0, false, false);
+    this(workers, total, own, endpoint, waiting, ownWaiting, 0, 0, 0, false, false, false);
   }
 
   boolean hasRoom() {
@@ -27,6 +27,11 @@ record Usage(int workers, int total, int own, int endpoint, int waiting, int own
     return own + ownWaiting >= workers;
   }
 
+  /** Returns whether the call is in a scope, and the name's parallel calls make the calls outnumber the workers. */
+  boolean isWide() {
+    return isScoped && parallel > 0 && own + ownWaiting + parallel >= workers;
+  }
+
   int unscopedWaiting() {
     return ownWaiting - scopedWaiting;
   }
@@ -40,18 +45,19 @@ record Usage(int workers, int total, int own, int endpoint, int waiting, int own
   }
 
   Usage holding(int all, int ofService) {
-    return new Usage(workers, all, ofService, endpoint, waiting, ownWaiting, scoped, scopedWaiting, parallel, isScoped, hasCall);
+    return new Usage(workers, all, ofService, endpoint, waiting, ownWaiting,
+        scoped, scopedWaiting, parallel, isScoped, hasCall, hasPool);
   }
 
   Usage withMoreWaiting(int all, int ofService) {
-    return new Usage(
-        workers, total, own, endpoint, waiting + all, ownWaiting + ofService, scoped, scopedWaiting, parallel, isScoped, hasCall);
+    return new Usage(workers, total, own, endpoint, waiting + all, ownWaiting + ofService,
+        scoped, scopedWaiting, parallel, isScoped, hasCall, hasPool);
   }
 
   /** For a server that counts its own requests. Those include the waiting ones, and its workers are not connections. */
   Usage atMost(int requests) {
     return new Usage(workers, Math.min(total, requests), Math.min(own, requests), Math.min(endpoint, requests), 0, 0,
-        Math.min(scoped, requests), 0, 0, isScoped, hasCall);
+        Math.min(scoped, requests), 0, 0, isScoped, hasCall, hasPool);
   }
 
   /** In a crowd, a scope counts only scopes. Background work must neither hold it back nor lift its reserve. */
@@ -60,7 +66,12 @@ record Usage(int workers, int total, int own, int endpoint, int waiting, int own
       return this;
     }
     return new Usage(workers, total - (own - scoped), scoped, Math.min(endpoint, scoped),
-        Math.max(waiting - unscopedWaiting(), 0), scopedWaiting, scoped, scopedWaiting, parallel, isScoped, hasCall);
+        Math.max(waiting - unscopedWaiting(), 0), scopedWaiting, scoped, scopedWaiting, parallel, isScoped, hasCall, hasPool);
+  }
+
+  /** Returns whether the name has parallel calls that may hold connections which were stated as workers. */
+  boolean mayHoldConnections() {
+    return parallel > 0 && !hasPool;
   }
 
   /** Counts the name's parallel calls as if each held a connection, and expects as many of the request that asks. */

@@ -73,7 +73,7 @@ class RequestCountTest {
   void parallelCallsHoldOneWorkerAlsoInReports() {
     startRequests(12, pay, 4);
     startRequests(1, pay, 4);
-    assertEquals(new Usage(16, 12, 12, 12, 1, 1, 12, 1, 36, false, false), requests());
+    assertEquals(new Usage(16, 12, 12, 12, 1, 1, 12, 1, 36, false, false, false), requests());
     assertEquals("12", share.takeReport().split("\t")[6]);
   }
 
@@ -87,7 +87,7 @@ class RequestCountTest {
     started.get(0).join().report(Outcome.CANCELLED);
     rest.forEach(CompletableFuture::join);
     assertFalse(other.isDone());
-    assertEquals(new Usage(16, 12, 12, 12, 1, 1, 12, 1, 2, false, false), requests());
+    assertEquals(new Usage(16, 12, 12, 12, 1, 1, 12, 1, 2, false, false, false), requests());
   }
 
   @Test
@@ -108,19 +108,19 @@ class RequestCountTest {
     Service patient = pay.withWait(Duration.ofHours(1));
     start(scope, patient, 2).forEach(CompletableFuture::join);
     assertFalse(start(RequestScope.detached(), patient, 1).get(0).isDone());
-    assertEquals(new Usage(16, 12, 12, 12, 0, 0, 12, 0, 2, false, false), requests());
+    assertEquals(new Usage(16, 12, 12, 12, 0, 0, 12, 0, 2, false, false, false), requests());
   }
 
   @Test
   void nestedGuardsAndRestingStreamsCountOnce() {
     RequestScope scope = RequestScope.detached();
     Permit stream = start(scope, pay, 1).get(0).join();
-    assertEquals(new Usage(16, 1, 1, 1, 0, 0, 1, 0, 1, false, false),
+    assertEquals(new Usage(16, 1, 1, 1, 0, 0, 1, 0, 1, false, false, false),
         within(scope, () -> client.service("page").execute(() -> pay.execute(this::requests))));
     stream.responded();
     assertEquals(0, requests().total());
     stream.reading();
-    assertEquals(new Usage(16, 1, 1, 1, 0, 0, 1, 0, 0, false, false), requests());
+    assertEquals(new Usage(16, 1, 1, 1, 0, 0, 1, 0, 0, false, false, false), requests());
   }
 
   @Test
@@ -158,12 +158,14 @@ class RequestCountTest {
     products.execute(() -> 1);
     startRequests(3, orders, 4);
     assertEquals(7, started.stream().filter(CompletableFuture::isDone).count());
-    assertEquals(new Usage(16, 2, 2, 2, 1, 1, 2, 1, 0, false, false), ScopeCounts.byRequest(pool.usage(table), null, table));
+    assertEquals(new Usage(16, 2, 2, 2, 1, 1, 2, 1, 5, false, false, true),
+        ScopeCounts.byRequest(pool.usage(table), null, table));
     assertTrue(start(RequestScope.detached(), products, 2).stream().allMatch(CompletableFuture::isDone));
   }
 
   @Test
   void serversBusyThreadsCapTheCounts() {
-    assertEquals(new Usage(16, 3, 3, 2, 0, 0, 3, 0, 0, true, true), new Usage(16, 9, 8, 2, 4, 3, 7, 2, 5, true, true).atMost(3));
+    assertEquals(new Usage(16, 3, 3, 2, 0, 0, 3, 0, 0, true, true, true),
+        new Usage(16, 9, 8, 2, 4, 3, 7, 2, 5, true, true, true).atMost(3));
   }
 }

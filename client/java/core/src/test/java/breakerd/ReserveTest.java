@@ -53,7 +53,7 @@ class ReserveTest {
     Usage usage = new Usage(step.path("workers").asInt(32), own + step.path("others").asInt(), own,
         own - step.path("siblings").asInt(), step.path("waiting").asInt(), step.path("own_waiting").asInt(),
         step.path("scoped").asInt(), step.path("scoped_waiting").asInt(), step.path("parallel").asInt(),
-        step.path("is_scoped").asBoolean(), step.path("has_call").asBoolean());
+        step.path("is_scoped").asBoolean(), step.path("has_call").asBoolean(), step.path("has_pool").asBoolean());
     int calls = step.path("calls").asInt();
     switch (step.get("op").asText()) {
       case "admit" -> {
