@@ -18,6 +18,7 @@ mod siblings;
 mod weight;
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use crate::name::{HostId, ServiceName};
 use crate::services::Services;
@@ -82,6 +83,11 @@ impl Instances {
     /// See [`Siblings::record_limit`].
     pub fn record_limit(&mut self, service: &str) {
         self.services.get_mut(service).into_iter().for_each(Siblings::record_limit);
+    }
+
+    /// See [`Siblings::look_for_queue`].
+    pub fn look_for_queue(&mut self, service: &str, instance: &str, backlog: Option<Duration>) {
+        self.services.get_mut(service).into_iter().for_each(|siblings| siblings.look_for_queue(instance, backlog));
     }
 
     pub fn deadline(&self) -> Option<MonoTime> {

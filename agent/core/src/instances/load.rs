@@ -58,6 +58,19 @@ impl Load {
         self.is_queue_harmful = self.is_queue;
     }
 
+    /// Begins a trial of the full relief at once, because a proxy's report shows a queue.
+    pub(super) fn assume_queue(&mut self) {
+        if self.is_delayed(self.percentile(2, 0)) {
+            self.trial = Some(Trial { age: Duration::ZERO, ..self.trial_or_new() });
+            (self.is_queue, self.is_queue_harmful, self.integral) = (true, true, 2.0);
+        }
+    }
+
+    /// Whether an answer may have waited in a long queue.
+    pub(super) fn is_long(&self, took: Duration) -> bool {
+        self.usual.is_some_and(|usual| took > usual + QUEUE_MIN)
+    }
+
     pub(super) fn is_far_slower(&self) -> bool {
         self.usual.is_some_and(|usual| self.percentile(2, 0) > 2 * usual + JITTER)
     }
@@ -141,10 +154,10 @@ impl Load {
         let is_steep = self.has_grown_steeply(now);
         self.is_queue =
             is_steep || self.has_grown() || do_peers_see_queue && error > 0.0 || was_queue && self.integral > 1.0;
-        let is_long = present > tolerated.max(usual + QUEUE_MIN);
+        let is_long = present > tolerated && self.is_long(present);
         self.is_queue_harmful = self.is_queue && (self.is_queue_harmful || is_long || is_steep);
 
-        let last = self.trial.unwrap_or(Trial { integral_before: self.integral, ..Trial::default() });
+        let last = self.trial_or_new();
         let is_full = self.relief() >= if self.is_queue { 2.0 } else { 1.0 };
         let age = if is_full && self.is_queue == was_queue { last.age + elapsed } else { Duration::ZERO };
         let excess = present.saturating_sub(tolerated).max(last.excess);
@@ -153,6 +166,10 @@ impl Load {
             Some(trial) if trial.has_failed() => self.withdraw(trial),
             _ => self.follow(elapsed, error),
         }
+    }
+
+    fn trial_or_new(&self) -> Trial {
+        self.trial.unwrap_or(Trial { integral_before: self.integral, ..Trial::default() })
     }
 
     /// Up to 1 it is the floor, and the rest is the spread.

@@ -126,6 +126,17 @@ impl Record {
         self.failures.saturating_add(self.overtaken).saturating_add(self.overdue.map_or(0, |(calls, _)| calls)) > 1
     }
 
+    /// The latency of its latest answer, if several calls have failed since, and for no longer than a queue needs to drain.
+    pub(super) fn latency_before_failures(&self) -> Option<Duration> {
+        let is_recent = self.called_at.since(self.answered_at) < DRAINED_AFTER;
+        self.latencies.front().copied().filter(|_| self.failures > 2 && is_recent)
+    }
+
+    /// The latencies of its recent answers, the newest first.
+    pub(super) fn latencies(&self) -> impl Iterator<Item = Duration> + Clone {
+        self.latencies.iter().copied()
+    }
+
     /// The fewest slow calls that its silence stands for. A balancer avoids an instance at which its calls hang, so no
     /// new evidence would show that it is still frozen. The number grows only `until` a sibling's latest answer.
     pub(super) fn silence(&self, now: MonoTime, until: MonoTime, slow_after: Duration) -> Option<f64> {
@@ -186,6 +197,8 @@ const ANSWERS_TO_CLEAR: u32 = 10;
 
 /// Overdue calls hang if the instance answers nothing for this long. A shorter silence may be a pause.
 const HUNG_AFTER: Duration = Duration::from_secs(2);
+
+const DRAINED_AFTER: Duration = Duration::from_secs(10);
 
 /// For each call that waits. A single one may be a long call, and leaves a quarter of the weight.
 const SILENCE_MAX: f64 = 2.0;

@@ -15,6 +15,10 @@ pub(super) struct Shortage {
 }
 
 impl Shortage {
+    pub(super) fn is_ongoing(&self) -> bool {
+        self.since.is_some()
+    }
+
     /// Dead instances lose their mark if the survivors fail too, so the end needs answers from all.
     pub(super) fn review(&mut self, now: MonoTime, has_dead: bool, do_all_answer: impl FnOnce() -> bool) {
         let ended = self.since.take_if(|_| !has_dead && do_all_answer());

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use super::delay::do_means_show_queue;
 use super::evidence::{Counts, Evidence, Instance, InstanceEvidence, NEGLIGIBLE};
 use super::load::Load;
 use super::outliers::Outliers;
@@ -112,6 +113,38 @@ impl Siblings {
     /// The weight that instances keep to relieve the healthy ones, while they still answer.
     pub fn floor(&self) -> f64 {
         self.load.floor()
+    }
+
+    /// Whether calls are spread because instances are dead.
+    pub fn spreads_to_dead(&self) -> bool {
+        self.shortage.is_ongoing() && self.spread() > 0.0
+    }
+
+    /// The weight that an instance gets in spite of its own open breaker, because the others cannot carry its calls.
+    pub fn needed_weight(&self, instance: &str) -> f64 {
+        match self.records.get(instance) {
+            Some(record) if !record.is_unanswered() => self.load.floor(),
+            _ if self.load.is_queue_harmful() => self.spread(),
+            _ => 0.0,
+        }
+    }
+
+    /// Whether the instance's queue has reached the callers' timeout: its answers became very late, and now its calls fail.
+    pub fn overflows(&self, instance: &str) -> bool {
+        self.records.get(instance).and_then(Record::latency_before_failures).is_some_and(|took| self.load.is_long(took))
+    }
+
+    /// Looks for a queue after a proxy's report on an instance. HAProxy's means are too few for the usual test, and once
+    /// calls time out, no answer shows further growth. `backlog` is how long the instance needs for its waiting calls.
+    pub fn look_for_queue(&mut self, instance: &str, backlog: Option<Duration>) {
+        let Some(record) = self.records.get(instance) else { return };
+        let grows = !self.weights.contains_key(instance)
+            && backlog.is_some_and(|backlog| do_means_show_queue(record.latencies(), backlog));
+        // While a sibling still answers, this instance may have died in a slowdown.
+        let do_all_overflow = self.overflows(instance) && record.answered_at >= self.answered_at;
+        if (grows || do_all_overflow) && (!self.weights.is_empty() || self.load.floor() > 0.0) {
+            self.load.assume_queue();
+        }
     }
 
     /// Records how many instances a balancer has chosen from.

@@ -41,19 +41,29 @@ impl ProxyHandler<'_> {
     pub fn check(&mut self, now: MonoTime, proxy: ProxyId, name: &ServiceName) -> Option<Guidance> {
         let guidance = self.guide(now, proxy, name)?;
         let weight = self.weight(now, proxy, name, guidance.own_state).unwrap_or(Rate::ALL);
-        Some(Guidance { weight, spread: self.spread(name).unwrap_or_default(), ..guidance })
+        let guidance = Guidance { weight, ..guidance };
+        Some(if proxy.kind == ProxyKind::HaProxy { self.with_relief(name, guidance) } else { guidance })
     }
 
-    /// A policy with its own wait keeps an open instance out for that long.
-    fn spread(&self, path: &ServiceName) -> Option<Rate> {
-        let (service, instance) = split_instance(path)?;
+    /// Adjusts HAProxy's guidance while the healthy instances cannot carry all calls.
+    fn with_relief(&self, name: &ServiceName, guidance: Guidance) -> Guidance {
         let (services, policies) = (self.breakers.services(), self.breakers.policies());
-        let siblings =
-            self.breakers.instances().of(service.as_str()).filter(|of| of.weights().contains_key(instance))?;
-        let applies = is_weighted(&service, services, policies)
-            && is_weighted(path, services, policies)
-            && policies.resolve_policy(path).policy.recovery == Recovery::Adaptive;
-        Rate::of((siblings.spread() * 100.0) as u64, 100).filter(|_| applies)
+        let (service, instance) = split_instance(name).unzip();
+        let service = service.as_ref().unwrap_or(name);
+        let applies = is_weighted(service, services, policies) && is_weighted(name, services, policies);
+        let Some(siblings) = self.breakers.instances().of(service.as_str()).filter(|_| applies) else {
+            return guidance;
+        };
+        // A policy with its own wait keeps an open instance out for that long, and has its own recovery.
+        let is_adaptive = policies.resolve_policy(name).policy.recovery == Recovery::Adaptive;
+        let is_spread = siblings.spreads_to_dead();
+        let Some(instance) = instance else {
+            // A trip came from the queue, which the spread keeps from returning.
+            return Guidance { is_limited: guidance.is_limited || is_spread && is_adaptive, ..guidance };
+        };
+        let spread = Rate::of((siblings.needed_weight(instance) * 100.0) as u64, 100).filter(|_| is_adaptive);
+        let weight_max = if is_spread && siblings.overflows(instance) { DRAINING_WEIGHT } else { Rate::ALL };
+        Guidance { weight: guidance.weight.min(weight_max), spread: spread.unwrap_or_default(), ..guidance }
     }
 
     /// Returns `None` for the full weight.
@@ -157,6 +167,9 @@ const RETURN_WEIGHT: f64 = 0.25;
 /// Envoy's own default ejection time. If peers keep renewing the evidence, this host then tries the instance itself.
 const EJECTION_MAX: Duration = Duration::from_secs(30);
 const TRIAL: Duration = Duration::from_secs(1);
+
+/// Equal weights drain a queue so slowly that its calls would keep timing out. This still lets enough calls show its end.
+const DRAINING_WEIGHT: Rate = Rate::percent(30);
 
 const CHECK_JITTER: Duration = Duration::from_secs(3);
 const FORGOTTEN_AFTER: Duration = Duration::from_secs(120);

@@ -55,7 +55,7 @@ pub struct Guidance {
     pub spread: Rate,
     /// The part of the refusals that is enforced: the other calls go, whatever the state.
     pub enforced: Rate,
-    /// Whether overdue calls or an overload limit this proxy's calls without a trip.
+    /// Whether overdue calls or an overload limit this proxy's calls, so that they need not return in small steps.
     pub is_limited: bool,
     /// Why the next call would be refused, if it would be.
     pub refusal: Option<ProxyRefusal>,
@@ -100,6 +100,8 @@ pub(super) fn split_instance(path: &ServiceName) -> Option<(ServiceName, &str)> 
 pub struct Timing {
     /// For successes without a duration: the mean of their instance's latest responses.
     pub mean: Option<Duration>,
+    /// With that mean: how long the instance needs for the calls that wait there, if it has answered enough to tell.
+    pub backlog: Option<Duration>,
     /// Whether they were already reported as waiting for their instance.
     pub was_delayed: bool,
 }

@@ -117,7 +117,7 @@ impl LineReader {
             retry_after,
             sending,
             is_upload_cancelled,
-            timing: Timing { mean: None, was_delayed },
+            timing: Timing { was_delayed, ..Timing::default() },
         };
         let (header_ms, total_ms): (Option<u64>, u64) = (number(header_ms)?, number(total_ms)?.unwrap_or_default());
         let header_ms = header_ms.filter(|ms| *ms < PERIODIC_UNTIL_MS);

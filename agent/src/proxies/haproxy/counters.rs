@@ -143,6 +143,13 @@ impl ServerCounters {
         (waited > 0 || waiting > 0 || answered > 0).then_some(WaitingCalls { began, ended, answered, latency })
     }
 
+    /// How long the server needs for the calls that wait at `now`, at the rate of its responses since this reading.
+    pub(super) fn backlog_at(self, now: Self, elapsed: Duration) -> Option<Duration> {
+        let responses = more(self.answers?.total(), now.answers?.total());
+        let seconds = elapsed.as_secs_f64() * now.waiting() as f64 / responses as f64;
+        Duration::try_from_secs_f64(seconds).ok().filter(|_| responses >= RATE_RESPONSES_MIN)
+    }
+
     /// Whether `now` has HTTP calls without a response.
     pub(super) fn has_unanswered_at(self, mut now: Self) -> bool {
         self.until(&mut now, Duration::ZERO);
@@ -222,6 +229,9 @@ fn more(before: u64, now: u64) -> u64 {
 /// An abandoned call is a timeout if it lasted this many average response times, as for a client.
 const PATIENCE: u64 = 3;
 const PATIENCE_MIN_MS: u64 = 100;
+
+/// Fewer responses in a reading show neither a server's rate nor its mean latency.
+const RATE_RESPONSES_MIN: u64 = 5;
 
 /// Bounds the latency that is taken from the statistics.
 const LATENCY_MAX: Duration = Duration::from_secs(3_600);

@@ -180,13 +180,16 @@ impl StatsSnapshot {
                 && let Some(instance) = target(server).and_then(|target| target.instance)
             {
                 now.delayed.extend((delays.began > 0).then(|| (instance.clone(), delays.began)));
-                instances.insert(instance, (mean, delays.ended));
+                let backlog =
+                    self.servers.get(server).and_then(|before| before.backlog_at(*counters, now.at - self.at));
+                instances.insert(instance, (mean, backlog, delays.ended));
             }
         }
         for ProxiedCalls { target, call, timing, .. } in calls {
-            let Some((mean, delayed)) = instances.get_mut(target.name()) else { continue };
+            let Some((mean, backlog, delayed)) = instances.get_mut(target.name()) else { continue };
             let has_failed = matches!(call.outcome, Outcome::Failure | Outcome::Timeout);
             timing.mean = mean.take_if(|_| call.outcome == Outcome::Success);
+            timing.backlog = timing.mean.and(*backlog);
             timing.was_delayed = *delayed > 0 && (has_failed || timing.mean.is_some());
             *delayed -= u32::from(has_failed && timing.was_delayed);
         }

@@ -46,6 +46,17 @@ impl<const N: usize> Balancer<N> {
         ))
     }
 
+    /// Reports a second of HAProxy's counters: the first instance fails, and the others have this mean and backlog.
+    fn after_means(&mut self, mean_ms: u64, backlog_ms: u64) -> [u32; N] {
+        let [mean, backlog] = [mean_ms, backlog_ms].map(|ms| Some(Duration::from_millis(ms)));
+        let answers = (1..N).map(|instance| ProxiedCalls {
+            calls: 14,
+            timing: Timing { mean, backlog, was_delayed: false },
+            ..call_to(&format!("{S}/{instance}"), Outcome::Success)
+        });
+        self.after(ProxyMail::Calls([attempts(0, Outcome::Failure, 1, 12)].into_iter().chain(answers).collect()))
+    }
+
     fn operate(&mut self, name: &str, action: WireAction) {
         let mut operator = self.stand.connect(Some(OPERATOR));
         self.stand.ask(&mut operator, operate(name, action));
@@ -81,7 +92,7 @@ fn weights_stay_equal_in_shadow_mode_when_turned_off_and_under_disable() {
 #[test]
 fn only_a_mean_that_stays_slow_lowers_a_weight() {
     let mut balancer = Balancer::<3>::healthy(HAPROXY, "");
-    let timing = Timing { mean: Some(Duration::from_millis(325)), was_delayed: false };
+    let timing = Timing { mean: Some(Duration::from_millis(325)), ..Timing::default() };
     let slow = ProxiedCalls { calls: 50, timing, ..call_to("payments/0", Outcome::Success) };
     let weights = [(); 7].map(|()| balancer.after(ProxyMail::Calls(vec![slow.clone()]))[0]);
     assert_eq!((weights[0], weights[6]), (100, 1), "{weights:?}");
@@ -92,7 +103,10 @@ fn a_call_that_hangs_counts_once_and_before_it_ends() {
     for outcome in [Outcome::Success, Outcome::Timeout, Outcome::Abandoned] {
         let mut balancer = Balancer::<3>::healthy(HAPROXY, "");
         let waiting = balancer.after(ProxyMail::Delayed([(ServiceName::parse("payments/0").unwrap(), 3)].into()))[0];
-        let ended = ProxiedCalls { timing: Timing { mean: None, was_delayed: true }, ..attempts(0, outcome, 2_000, 3) };
+        let ended = ProxiedCalls {
+            timing: Timing { was_delayed: true, ..Timing::default() },
+            ..attempts(0, outcome, 2_000, 3)
+        };
         assert!((2..50).contains(&waiting), "{waiting}");
         assert!(balancer.after(ProxyMail::Calls(vec![ended]))[0] >= waiting, "{outcome:?}");
     }
@@ -166,7 +180,10 @@ fn envoy_ejects_an_instance_whose_overdue_calls_time_out_beside_answers() {
         let mut balancer = Balancer::<3>::healthy(ENVOY, "");
         balancer.after(ProxyMail::Delayed([(ServiceName::parse("payments/0").unwrap(), 9)].into()));
         assert_eq!(balancer.after_answers([5; 3]), [100; 3]);
-        let ended = ProxiedCalls { timing: Timing { mean: None, was_delayed: true }, ..attempts(0, outcome, 3_000, 9) };
+        let ended = ProxiedCalls {
+            timing: Timing { was_delayed: true, ..Timing::default() },
+            ..attempts(0, outcome, 3_000, 9)
+        };
         assert_eq!(balancer.after(ProxyMail::Calls(vec![ended]))[0], weight, "{outcome:?}");
     }
 }
@@ -220,5 +237,45 @@ fn an_open_instance_gets_a_part_of_the_spread_unless_its_policy_sets_a_wait() {
         let [.., last] = [0, 1, 2, 3, 4, 5].map(&mut guidance);
         assert_ne!(last.own_state, StateKind::Closed);
         assert_eq!(last.spread, Rate::percent(spread), "{policy} {growth_ms}");
+    }
+}
+
+#[test]
+fn haproxys_means_show_a_queue_within_three_seconds_but_not_a_slowdown() {
+    let queue = [(300, 600), (600, 1_000), (900, 1_400)];
+    let step = [(400, 2_000), (900, 1_400), (950, 1_400)];
+    let uneven_step = [(300, 600), (600, 1_000), (900, 800)];
+    for (seconds, spread) in [(queue, 100), (step, 0), (uneven_step, 0)] {
+        let mut balancer = Balancer::<2>::healthy(HAPROXY, "degraded_mode: off");
+        for (mean_ms, backlog_ms) in [(5, 5)].into_iter().chain(seconds) {
+            balancer.after_means(mean_ms, backlog_ms);
+        }
+        assert_eq!(balancer.stand.guide("payments/0").unwrap().spread, Rate::percent(spread), "{seconds:?}");
+    }
+}
+
+#[test]
+fn a_queue_that_has_reached_the_timeout_drains_until_it_is_answered() {
+    let mut balancer = Balancer::<2>::healthy(HAPROXY, "");
+    for ms in [5, 900, 950] {
+        assert_eq!(balancer.after_means(ms, ms), [1, 100]);
+    }
+    for _ in 0..4 {
+        assert_eq!(balancer.after(ProxyMail::Calls(vec![attempts(1, Outcome::Timeout, 1_000, 24)])), [100, 30]);
+        assert_eq!(balancer.stand.guide("payments/0").unwrap().spread, Rate::ALL);
+    }
+    assert!(balancer.stand.guide(S).unwrap().is_limited, "a trip would be followed by small steps");
+    assert_eq!(balancer.after_means(800, 300), [100; 2]);
+}
+
+#[test]
+fn an_instance_that_dies_in_a_slowdown_is_not_taken_for_a_full_one() {
+    let mut balancer = Balancer::<4>::healthy(HAPROXY, "");
+    balancer.after_means(5, 5);
+    balancer.after_means(900, 900);
+    for _ in 0..4 {
+        let calls = [(2, Outcome::Success), (3, Outcome::Success), (0, Outcome::Failure), (1, Outcome::Failure)];
+        let calls = calls.map(|(instance, outcome)| attempts(instance, outcome, 900, 24));
+        assert_eq!(balancer.after(ProxyMail::Calls(calls.into())), [1, 1, 100, 100]);
     }
 }

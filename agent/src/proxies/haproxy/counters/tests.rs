@@ -160,3 +160,11 @@ fn listed_sessions_decide_whatever_their_size() {
     let counted_late = [open(silent), ServerCounters { eresp: 20, ..ended(none) }];
     assert_eq!(series(mixed, counted_late), [NOTHING, timed_out]);
 }
+
+#[test]
+fn a_backlog_is_the_time_that_the_waiting_calls_need_at_the_latest_rate() {
+    for (responses, backlog_ms) in [(20, Some(1_500)), (4, None), (0, None)] {
+        let now = ServerCounters { scur: 30, ..answered(ResponseCounts { hrsp_2xx: responses, ..NO_ANSWERS }) };
+        assert_eq!(NONE.backlog_at(now, Duration::from_secs(1)), backlog_ms.map(Duration::from_millis));
+    }
+}
