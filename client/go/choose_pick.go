@@ -91,7 +91,7 @@ func (c *choice) firstUsable(f *filter) (firstFailing candidate) {
 	for index := range c.offered {
 		switch entry := c.consider(index, f); {
 		case entry.weight == 0:
-		case !entry.isFailing || entry.instance.inFlight == 0 && happens(entry.weight):
+		case !entry.isFailing || c.otherCalls(entry.instance) == 0 && happens(entry.weight):
 			return entry
 		case firstFailing.instance == nil:
 			firstFailing = entry
@@ -116,7 +116,7 @@ func (c *choice) betterOfTwo(f *filter, ignoresWeights bool) candidate {
 			}
 		case accepted.instance == nil:
 			accepted = entry
-		case entry.instance.inFlight < accepted.instance.inFlight:
+		case c.otherCalls(entry.instance) < c.otherCalls(accepted.instance):
 			return entry
 		default:
 			return accepted
@@ -126,6 +126,14 @@ func (c *choice) betterOfTwo(f *filter, ignoresWeights bool) candidate {
 		return drawn
 	}
 	return accepted
+}
+
+// otherCalls returns an instance's calls in flight without this one, which still has its first pick while it picks again.
+func (c *choice) otherCalls(i *instance) int {
+	if c.isInFlight && c.instance == i {
+		return i.inFlight - 1
+	}
+	return i.inFlight
 }
 
 // avoidFailed leaves out each instance whose call this one may repeat, if another has at least a quarter of its weight.

@@ -89,6 +89,27 @@ func TestOnlyUnorderedChoicesAvoidLoad(t *testing.T) {
 	})
 }
 
+func TestChoiceThatPicksAgainDoesNotCountItselfAsLoad(t *testing.T) {
+	agent, client, api := weighted(t, equalWeights)
+	pickTwice := func(weights string, choose func() string) string {
+		agent.Set(testkit.Policy{Weights: weights, Permits: true, Holds: true})
+		client.Flush()
+		waits, chosen := agent.Waits(), make(chan string)
+		go func() { chosen <- choose() }()
+		testkit.WaitFor(t, "the first pick", func() bool { return agent.Waits() > waits })
+		client.Flush() // Its answer renews the weights.
+		agent.Set(testkit.Policy{Weights: weights, Permits: true})
+		return <-chosen
+	}
+	expectText(t, pickTwice("weight api f 1000000 1 0\n"+equalWeights, func() string { return firstOf(api, "fb", "", 1) }), "f")
+	duringCallTo(api, "a", func(context.Context) error {
+		for range 20 {
+			expectText(t, pickTwice(equalWeights, func() string { return anyOf(api, "ab", "", 1) }), "b")
+		}
+		return nil
+	})
+}
+
 func TestOrderedChoiceLeavesOnlyFailingInstances(t *testing.T) {
 	_, _, api := weighted(t, "weight api s 1 0 0\nweight api f 1000000 1 0\nweight api o 0 0 1\nweights api 0 0 1000000\n")
 	expectText(t, firstOf(api, "osb", "s", 7)+firstOf(api, "fb", "", 1), "sssssssf")
