@@ -27,6 +27,7 @@ const V0_1_1: Release = Release { commit: "2753efd7", saved_at: 1_798_585_438 };
 const V0_2_0: Release = Release { commit: "0ac7a7f3", saved_at: 1_798_709_108 };
 const V0_2_1: Release = Release { commit: "b1b8f11b", saved_at: 1_798_795_551 };
 const V0_2_2: Release = Release { commit: "89f9ba80", saved_at: 1_798_875_191 };
+const V0_2_3: Release = Release { commit: "154ee41a", saved_at: 1_799_034_847 };
 
 impl Release {
     fn fixture(&self, name: &str) -> PathBuf {
@@ -115,7 +116,15 @@ fn overrides_keys_and_records_of_b1b8f11b_are_kept() {
 
 #[test]
 fn overrides_keys_and_records_of_89f9ba80_are_kept() {
-    let agent = assert_kept(&V0_2_2);
+    assert_recursive_overrides_are_kept(&assert_kept(&V0_2_2));
+}
+
+#[test]
+fn overrides_keys_and_records_of_154ee41a_are_kept() {
+    assert_recursive_overrides_are_kept(&assert_kept(&V0_2_3));
+}
+
+fn assert_recursive_overrides_are_kept(agent: &Agent) {
     agent.report(&["reports/daily", "media/video"], &CallReport::success(), 1);
     let states = ["staging*pay", "reports/daily", "media/video"].map(|service| agent.service(service).state);
     assert_eq!(states, [State::ForcedOpen, State::Disabled, State::MetricsOnly]);
@@ -131,7 +140,7 @@ fn saved_peers_and_gateways_are_read() {
             seeds: [address.to_owned()].into(),
             addresses: [address.parse().unwrap()].into(),
         };
-        for release in [V0_1_1, V0_2_0, V0_2_1, V0_2_2] {
+        for release in [V0_1_1, V0_2_0, V0_2_1, V0_2_2, V0_2_3] {
             assert_eq!(SavedPeers::read(release.read(file).as_bytes()).as_ref(), Some(&expected), "{}", release.commit);
         }
     }
@@ -193,6 +202,13 @@ fn at_the_time_of_the_files_every_answer_is_that_of_b1b8f11b() {
 fn at_the_time_of_the_files_every_answer_is_that_of_89f9ba80() {
     let agent = assert_same_answers(&V0_2_2);
     assert_same_answer(&agent, &V0_2_2, "explain ledger --at 2027-01-02T07:31:58.492Z");
+}
+
+#[test]
+#[ignore = "needs faketime"]
+fn at_the_time_of_the_files_every_answer_is_that_of_154ee41a() {
+    let agent = assert_same_answers(&V0_2_3);
+    assert_same_answer(&agent, &V0_2_3, "explain ledger --at 2027-01-04T03:53:01.990Z");
 }
 
 fn assert_same_answers(release: &Release) -> Agent {
