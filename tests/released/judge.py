@@ -1,6 +1,8 @@
 """Fails unless all of a release's tests have run and passed.
 
-Usage: judge.py LANGUAGE LEFT_OUT REPORT...
+Usage: judge.py LANGUAGE EXTENT LEFT_OUT REPORT...
+
+EXTENT is `whole`, or `part` if only some files ran. All tests of a part may have been left out.
 
 LEFT_OUT has a line for each test that was left out. The reports are the output of the language's test runner.
 """
@@ -35,14 +37,14 @@ def read_results(language: str, report: Path) -> Iterator[tuple[str, bool]]:
         yield line["name"], line["result"] in ("ok", "PASS") and not line.groupdict().get("skip")
 
 
-def main(language: str, left_out: str, *reports: str) -> None:
+def main(language: str, extent: str, left_out: str, *reports: str) -> None:
     results = [result for report in reports for result in read_results(language, Path(report))]
     ran = {name for name, _ in results}
     failed = {name for name, has_passed in results if not has_passed}
     omitted = len(Path(left_out).read_text().splitlines())
     print(f"{language}: {len(ran)} ran, {len(failed)} failed, {omitted} left out")
     errors = [f"failed: {name}" for name in sorted(failed)]
-    if not ran:
+    if not ran and extent == "whole":
         errors.append("no test ran")
     if errors:
         sys.exit("\n".join(f"{language}: {error}" for error in errors))

@@ -1,5 +1,9 @@
-"""Runs the Python tests below the current directory, and prints their results in the format of TAP's test lines."""
+"""Runs Python tests, and prints their results in the format of TAP's test lines.
 
+Usage: run_unittest.py FILE..., where the files are in `tests` below the current directory.
+"""
+
+import sys
 import unittest
 
 
@@ -9,7 +13,7 @@ class Result(unittest.TestResult):
 
 
 if __name__ == "__main__":
-    suite = unittest.defaultTestLoader.discover("tests", top_level_dir=".")
+    suite = unittest.TestSuite(unittest.defaultTestLoader.discover("tests", name, top_level_dir=".") for name in sys.argv[1:])
     result = suite.run(Result())
     for failed, reason in result.failures + result.errors + result.skipped:
         print(f"not ok - {failed.id()}\n{reason}")
