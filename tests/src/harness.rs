@@ -39,5 +39,5 @@ pub use ledger::Ledger;
 pub use namespaces::{Network, Space};
 pub use relay::{Relay, RelayedDatagram};
 pub use timing::Timing;
-pub use wait::{PATIENCE, eventually, flush, wait_for, wait_until};
+pub use wait::{PATIENCE, Patience, eventually, flush, wait_for, wait_until};
 pub use web::{Web, WebHealth};

@@ -1,7 +1,7 @@
 //! Waiting for conditions, never for time.
 //!
-//! A condition is looked at every few milliseconds until it holds or its deadline has passed. The look is cheap beside
-//! what is waited for (a process, a datagram, a timeout of the agent's), and polling needs no hook in what is observed.
+//! A condition is looked at every few milliseconds until it holds or its deadline has passed, so nothing needs a hook in
+//! what is observed. A look that starts a process is followed by a longer pause, or waiting would keep a core busy.
 
 use std::future::Future;
 use std::thread;
@@ -24,11 +24,12 @@ pub fn wait_for<T>(what: &str, look: impl FnMut() -> Option<T>) -> T {
 pub fn wait_until<T>(what: &str, within: Duration, mut look: impl FnMut() -> Option<T>) -> T {
     let began = Instant::now();
     loop {
+        let looked = Instant::now();
         if let Some(found) = look() {
             return found;
         }
         assert!(began.elapsed() < within, "waited {within:?} in vain: {what}");
-        thread::sleep(BETWEEN_LOOKS);
+        thread::sleep((looked.elapsed() * PAUSE_FACTOR).clamp(BETWEEN_LOOKS, BETWEEN_LOOKS_MAX));
     }
 }
 
@@ -47,6 +48,27 @@ pub async fn eventually<T, F: Future<Output = Option<T>>>(what: &str, mut look: 
     }
 }
 
+/// The deadline of a loop whose state a closure cannot hold, or which must not pause.
+#[derive(Clone, Copy, Debug)]
+pub struct Patience {
+    what: &'static str,
+    began: Instant,
+}
+
+impl Patience {
+    /// Begins to wait for `what`.
+    pub fn new(what: &'static str) -> Self {
+        Self { what, began: Instant::now() }
+    }
+
+    /// # Panics
+    /// If [`PATIENCE`] has ended.
+    #[track_caller]
+    pub fn check(self) {
+        assert!(self.began.elapsed() < PATIENCE, "waited {PATIENCE:?} in vain: {}", self.what);
+    }
+}
+
 /// Waits until the agent has received all reports of a client.
 ///
 /// # Panics
@@ -61,3 +83,7 @@ pub const PATIENCE: Duration = Duration::from_secs(20);
 
 /// Between two looks: short beside every time the tests measure.
 const BETWEEN_LOOKS: Duration = Duration::from_millis(5);
+
+/// An expensive look is followed by a pause of this many times its duration, up to [`BETWEEN_LOOKS_MAX`].
+const PAUSE_FACTOR: u32 = 3;
+const BETWEEN_LOOKS_MAX: Duration = Duration::from_millis(50);

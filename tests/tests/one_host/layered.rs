@@ -11,7 +11,7 @@ use axum::http::{Request, Response};
 use breaker_client::layer::{BreakerLayer, ExpectStream};
 use breaker_client::wire::{CallReport, State};
 use breaker_client::{CallError, Client, Connector, Options, blocking, deadline};
-use breaker_tests::harness::{Agent, eventually, example, policy};
+use breaker_tests::harness::{Agent, PATIENCE, Patience, eventually, example, flush, policy};
 use tokio::time::timeout;
 use tower::limit::ConcurrencyLimit;
 use tower::{Layer, Service, ServiceExt, service_fn};
@@ -59,24 +59,31 @@ fn layer_of(client: Client) -> BreakerLayer<u32, u32, &'static str> {
 
 #[tokio::test]
 async fn a_layer_counts_what_passes_and_refuses_when_open() {
-    let agent = Agent::alone(&policy("failure_threshold: 3, timeout: 50ms, recovery_timeout: 1m"));
-    let mut guarded = layer(&agent).layer(Echo);
+    let agent =
+        Agent::alone(&policy("failure_threshold: 3, timeout: 50ms, recovery_timeout: 1m, sliding_window: {size: 10m}"));
+    let client = Client::connect_with(Connector::path(&agent.socket()), &Options::with_deadline(DEADLINE));
+    let mut guarded = layer_of(client.clone()).layer(Echo);
     for asked in 2..2_000 {
         assert_eq!(guarded.call(asked).await, Ok(asked));
     }
     eventually("all outcomes", || async { (agent.service("echo").window.total == 1_998).then_some(()) }).await;
-    assert_eq!(guarded.call(1).await, Err(CallError::Timeout(Duration::from_millis(50))));
+    let hanging = timeout(PATIENCE, guarded.call(1)).await.expect("the policy's timeout ends it");
+    assert_eq!(hanging, Err(CallError::Timeout(Duration::from_millis(50))));
     assert_eq!(guarded.call(0).await, Err(CallError::Failed("connect")));
     assert_eq!(guarded.call(0).await, Err(CallError::Failed("connect")));
-    let mut asks = guarded.clone();
-    let refused = loop {
-        match asks.call(7).await {
-            Err(CallError::Rejected(refused)) => break refused,
-            passed => assert_eq!(passed, Ok(7)),
+    // A batch spreads its successes among its failures, so a success before this could end their run.
+    flush(&client).await;
+    let refused = eventually("a rejection", || {
+        let call = guarded.clone().call(7);
+        async {
+            match call.await {
+                Err(CallError::Rejected(refused)) => return Some(refused),
+                passed => assert_eq!(passed, Ok(7)),
+            }
+            None
         }
-        // The client's own task has its turn.
-        tokio::task::yield_now().await;
-    };
+    })
+    .await;
     assert_eq!(refused.state(), State::Open);
     assert!(refused.retry_after().is_some_and(|wait| wait > Duration::from_secs(25)));
 }
@@ -84,7 +91,7 @@ async fn a_layer_counts_what_passes_and_refuses_when_open() {
 /// Tested with the page and with the agent deciding.
 #[tokio::test]
 async fn a_call_that_nobody_waits_for_is_not_made() {
-    let agent = Agent::alone("");
+    let agent = Agent::alone(&policy("sliding_window: {size: 10m}"));
     let mut guarded = layer(&agent).layer(Echo);
     for asked in 2..200 {
         let late = deadline::within(Duration::ZERO, async { guarded.call(asked).await }).await;
@@ -130,7 +137,9 @@ async fn silent_streams_are_in_flight_once_their_method_has_responded_promptly()
         let request = Request::post(format!("/chat/{method}")).header("content-type", "application/grpc");
         guarded.call(request.extension(ExpectStream).body(responds).unwrap())
     };
+    let patience = Patience::new("calls that the page decides");
     while client.counters().by_page < 10 {
+        patience.check();
         call("Complete", true).await.expect("it responds");
     }
     let _silent = ["Subscribe", "Complete", "Complete"].map(|method| call(method, false));
@@ -151,13 +160,16 @@ async fn a_call_that_does_not_happen_keeps_no_place_from_others() {
     let (mut first, mut second) = (guarded.clone(), guarded);
     agent.ctl(&["force-open", "dead"]).well();
     // Refused by the agent, by its page, and for want of a caller who waits.
+    let patience = Patience::new("calls that the page decides");
     while client.counters().by_page < 10 {
-        assert!(matches!(first.ready().await.expect("it is").call(7).await, Err(CallError::Rejected(_))));
+        patience.check();
+        let own = timeout(DEADLINE, async { first.ready().await.expect("it is").call(7).await });
+        assert!(matches!(own.await.expect("nobody has the place"), Err(CallError::Rejected(_))));
         let other = timeout(DEADLINE, async { second.ready().await.expect("it is").call(8).await });
         assert_eq!(other.await.expect("nobody has the place"), Ok(8));
     }
     let late = deadline::within(Duration::ZERO, async { first.ready().await.expect("it is").call(8).await });
-    assert_eq!(late.await, Err(CallError::Timeout(Duration::ZERO)));
+    assert_eq!(timeout(DEADLINE, late).await.expect("nobody has the place"), Err(CallError::Timeout(Duration::ZERO)));
     assert_eq!(timeout(DEADLINE, second.ready()).await.expect("nobody has the place").map(drop), Ok(()));
 }
 
@@ -170,7 +182,9 @@ fn of_calls_refused_by_half_exactly_half_go_however_they_are_made() {
     let options = Options::with_deadline(DEADLINE);
     let goes = |client: &Client, mut call: Box<dyn FnMut() -> bool + '_>| {
         // The first ones find out where to look.
+        let patience = Patience::new("a call that the page decides");
         while client.counters().by_page == 0 {
+            patience.check();
             call();
         }
         (0..400).filter(|_| call()).count()

@@ -6,7 +6,7 @@ use breaker_agent::core::name::ServiceName;
 use breaker_client::testing::FakeAgent;
 use breaker_client::wire::{CallReport, State};
 use breaker_client::{AcquireOptions, AskError, CallError, Client, Connector, Options, Standing};
-use breaker_tests::harness::{Agent, Timing, eventually, flush, policy};
+use breaker_tests::harness::{Agent, Patience, Timing, eventually, flush, policy};
 use breaker_tests::timed;
 use rustix::process::Signal;
 
@@ -169,7 +169,9 @@ async fn an_ignored_database_error_counts_only_if_it_is_listed() {
     let agent = Agent::alone(&policy("exceptions: [sql_40001]"));
     let client = Client::connect_with(Connector::path(&agent.socket()), &Options::with_deadline(DEADLINE));
     let fail = async |state| client.acquire("db").await.expect("closed").report(CallReport::of_sqlstate(state, ""));
+    let patience = Patience::new("calls that the page decides");
     while client.counters().by_page < 20 {
+        patience.check();
         fail("23505").await;
     }
     fail("40001").await;

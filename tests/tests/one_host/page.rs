@@ -16,6 +16,9 @@ const SLACK: Duration = Duration::from_millis(500);
 /// Far longer than an agent needs, so that on a busy machine nothing goes unguarded.
 const DEADLINE: Duration = Duration::from_secs(5);
 
+/// For tests that count all their calls. On a busy machine, the first ones would leave the default window of 10 s.
+const LONG_WINDOW: &str = "sliding_window: {size: 10m}";
+
 fn client(agent: &Agent) -> Client {
     Client::connect_with(Connector::path(&agent.socket()), &Options::with_deadline(DEADLINE))
 }
@@ -33,7 +36,7 @@ async fn by_page(client: &Client, service: &Service) -> u64 {
 
 #[tokio::test]
 async fn calls_go_without_a_question_and_every_one_is_counted() {
-    let agent = Agent::alone("");
+    let agent = Agent::alone(&policy(LONG_WINDOW));
     let client = client(&agent);
     let service = client.service("payments");
     let first = by_page(&client, &service).await;
@@ -53,7 +56,7 @@ async fn calls_go_without_a_question_and_every_one_is_counted() {
 /// As a program does that ends right after a call.
 #[tokio::test]
 async fn what_is_flushed_is_told() {
-    let agent = Agent::alone("");
+    let agent = Agent::alone(&policy(LONG_WINDOW));
     let client = client(&agent);
     let service = client.service("payments");
     for calls in 1..=300 {
@@ -76,7 +79,7 @@ async fn what_is_flushed_is_told() {
 /// A program that ends stops its runtime before the client's own task has had another turn.
 #[test]
 fn what_was_reported_before_the_runtime_ends_is_told() {
-    let agent = Agent::alone("");
+    let agent = Agent::alone(&policy(LONG_WINDOW));
     for (round, flavor) in
         [Builder::new_current_thread, Builder::new_multi_thread].into_iter().cycle().take(10).enumerate()
     {
@@ -256,10 +259,13 @@ async fn calls_become_unguarded_while_the_agent_is_stopped() -> [Timing; 1] {
 #[tokio::test]
 async fn slow_calls_are_told_from_fast_ones() {
     let keys = "failure_criteria: {slow_call_rate: 100%, slow_call_duration: 100ms}";
-    let agent = Agent::alone(&policy(keys));
+    let agent = Agent::alone(&policy(&format!("{keys}, {LONG_WINDOW}")));
     let client = client(&agent);
     let service = client.service("payments");
     let first = by_page(&client, &service).await;
+    // Those calls took real time, so a busy machine can have made them slow.
+    flush(&client).await;
+    let slow_before = agent.service("payments").window.slow;
     for (calls, took) in [(7, 50), (5, 150)] {
         for _ in 0..calls {
             service.acquire().await.expect("allowed").success_after(Duration::from_millis(took));
@@ -275,7 +281,7 @@ async fn slow_calls_are_told_from_fast_ones() {
     let calls = first + 13;
     eventually("all outcomes", || async { (agent.service("payments").window.total == calls).then_some(()) }).await;
     let window = agent.service("payments").window;
-    assert_eq!(window.slow, 6, "{window:?}");
+    assert_eq!(window.slow - slow_before, 6, "{window:?}");
 }
 
 /// However they end, and also while nobody begins another.
@@ -326,7 +332,7 @@ async fn what_says_nothing_is_not_told() {
 /// All workers hang in their calls, and nobody begins another meanwhile.
 #[tokio::test]
 async fn calls_that_outlast_idle_services_are_counted() {
-    let agent = Agent::alone("");
+    let agent = Agent::alone(&policy(LONG_WINDOW));
     let client = client(&agent);
     // Let another service take the first slot, which an entry without a ticket also points to.
     by_page(&client, &client.service("another")).await;
@@ -351,7 +357,7 @@ async fn calls_that_outlast_idle_services_are_counted() {
 /// What one call says must not cost the outcomes of others.
 #[tokio::test]
 async fn an_odd_word_is_made_to_fit() {
-    let agent = Agent::alone(&policy("failure_criteria: {slow_call_rate: 100%}"));
+    let agent = Agent::alone(&policy(&format!("failure_criteria: {{slow_call_rate: 100%}}, {LONG_WINDOW}")));
     let client = client(&agent);
     let service = client.service("payments");
     let first = by_page(&client, &service).await;

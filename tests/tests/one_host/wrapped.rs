@@ -10,7 +10,7 @@ use breaker_client::{
     AcquireOptions, CallError, Client, Connector, LocalBreaker, OnAgentLoss, Options, Reach, RetryPolicy, Service,
     Standing, blocking, deadline,
 };
-use breaker_tests::harness::{Agent, eventually, policy};
+use breaker_tests::harness::{Agent, Patience, eventually, policy};
 
 const DEADLINE: Duration = Duration::from_secs(5);
 
@@ -201,7 +201,9 @@ fn threads_without_tokio_are_guarded_too() {
         }
     });
     assert!(client.client().counters().by_page > 2_000, "{:?}", client.client().counters());
+    let patience = Patience::new("a rejection");
     let refused = loop {
+        patience.check();
         match service.call(|| Err::<(), _>("connect"), classify) {
             Err(CallError::Rejected(refused)) => break refused,
             other => assert_eq!(other, Err(CallError::Failed("connect"))),

@@ -127,7 +127,9 @@ pub(crate) fn the_parallel_calls_of_a_request_hold_one_worker(language: Language
 
 pub(crate) fn parallel_calls_to_a_locked_table_leave_connections_to_another(language: Language) {
     let (_agent, mut application) = start(language, &policy(""), "10", &["db/orders", "db/products"]);
-    assert_eq!(application.ask("requests db/orders 15 2 0 scoped"), "6");
+    // The reserve judges a request by the calls of those before it, so each of those must have made both.
+    let allowed = [1, 1, 1, 12].map(|requests| application.ask(&format!("requests db/orders {requests} 2 0 scoped")));
+    assert_eq!(allowed, ["2", "2", "2", "0"]);
     assert_eq!(application.call("db/products", "ok"), "ok");
 }
 
