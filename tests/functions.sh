@@ -104,8 +104,3 @@ build_release() {
     --config 'profile.dev.package."*".opt-level=0' --config 'profile.dev.package.breaker-agent.opt-level=0'
   install -D "$releases/target/debug/breakerd" "$agent"
 }
-
-# Prints the number that selects the gate's rotating checks. A commit always gets the same ones.
-rotation() {
-  git rev-list --count HEAD
-}

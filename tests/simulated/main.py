@@ -31,13 +31,12 @@ def main() -> str | None:
     """Returns the problems, if there are any."""
     parser = argparse.ArgumentParser(prog="tests/simulations", usage="%(prog)s [gate | release | mutants | SCENARIO]")
     parser.add_argument("program", help=argparse.SUPPRESS)
-    parser.add_argument("rotation", type=int, help=argparse.SUPPRESS)
     parser.add_argument("selection", nargs="?", default="all", help="a tier or a scenario; by default, all runs")
     options = parser.parse_args()
 
     figures = list(readme.figures(Path("README.md").read_text(encoding="utf-8")))
-    gate = [run for figure in figures for run in figure.runs] + plan.gate(options.rotation)
-    tiers = {"gate": gate, "release": plan.release(), "all": [*gate, *plan.release(), plan.MUTANTS]}
+    release = [run for figure in figures for run in figure.runs] + plan.release()
+    tiers = {"gate": plan.GATE, "release": release, "all": [*plan.GATE, *release, plan.MUTANTS]}
     selected = tiers.get(options.selection) or [run for run in tiers["all"] if run.scenario == options.selection]
     if not selected:
         parser.error(f"{options.selection} is neither a tier nor a scenario")

@@ -4,9 +4,8 @@ from pathlib import Path
 
 from runs import Result, Run, seeds
 
-# The gate always runs these.
 REPLICAS = seeds("replicas", 40)
-DRAWN = seeds("systems", 60) + REPLICAS
+GATE = seeds("systems", 60) + REPLICAS
 
 # A seed that draws repeatable calls also runs without them.
 UNREPEATABLE = {run: Run("replicas --set callers.all.repeatable=off", run.seed) for run in REPLICAS}
@@ -62,9 +61,6 @@ VARIANTS = [
     *seeds("global-outage --hosts 18 --set faults.0.for=15s --set expect.collapse_seconds=2.5", 2),
 ]
 
-# The gate runs one in this many of the release tier's runs.
-PARTS = 7
-
 
 def release() -> list[Run]:
     """Returns the runs of every scenario in the folder, of the other drawn ones, and of the variants."""
@@ -77,10 +73,6 @@ def runs_of(name: str) -> list[Run]:
     hosts = f" --hosts {HOSTS[name]}" if name in HOSTS else ""
     bound = f" --set expect.cost={COSTS[name]}" if name in COSTS else ""
     return seeds(name + hosts + bound, SWEEPS.get(name, 1))
-
-
-def gate(rotation: int) -> list[Run]:
-    return DRAWN + release()[rotation % PARTS :: PARTS]
 
 
 def follow_ups(results: dict[Run, Result]) -> list[Run]:

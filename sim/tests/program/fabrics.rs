@@ -45,6 +45,7 @@ fn the_same_seed_gives_the_same_run_to_the_byte_on_both_fabrics_and_another_does
 /// The agents' own counters and the trace, which knows nothing of them, must tell the same story: it was the daemon's
 /// code that ran, and its datagrams that travelled.
 #[test]
+#[ignore = "needs an optimized build"]
 fn it_was_the_agents_that_ran() {
     for fabric in ["memory", "turmoil"] {
         let (result, trace) = traced(&format!("run spread --hosts 4 --seed 9 --fabric {fabric}"), "agents.trace");

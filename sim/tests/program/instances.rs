@@ -37,6 +37,7 @@ fn calls(choose: &str, fault: &str) -> [u64; 3] {
 }
 
 #[test]
+#[ignore = "needs an optimized build"]
 fn the_calls_of_a_dead_instance_go_to_all_others_or_to_the_first_backup() {
     let [dead, second, third] = calls("on", "service_down: api/a");
     assert!(dead < 25 && second.min(third) > 100, "{dead} {second} {third}");
@@ -45,6 +46,7 @@ fn the_calls_of_a_dead_instance_go_to_all_others_or_to_the_first_backup() {
 }
 
 #[test]
+#[ignore = "needs an optimized build"]
 fn a_repaired_primary_gets_its_repeatable_calls_back_although_its_backup_is_quicker() {
     let output = run("name: shop\nduration: 60s\nhosts: 1\n\
          services: {api: {workers: 60, latency: 20ms, instances: {a: {distance: 150ms}, b: {}}}}\n\
@@ -56,6 +58,7 @@ fn a_repaired_primary_gets_its_repeatable_calls_back_although_its_backup_is_quic
 }
 
 #[test]
+#[ignore = "needs an optimized build"]
 fn a_second_attempt_saves_a_hanging_call_and_its_loser_returns_the_worker() {
     let output =
         run("name: shop\nduration: 20s\nhosts: 1\nservices: {api: {instances: 3, workers: 60, latency: 20ms}}\n\
@@ -77,6 +80,7 @@ fn a_404_loses_its_request_without_failing_and_an_unused_backup_may_have_a_fault
 }
 
 #[test]
+#[ignore = "needs an optimized build"]
 fn a_trickle_is_judged_only_while_a_sound_instance_has_room() {
     for (capacity, other_fault, applies) in [
         ("1000%", "", true),

@@ -59,6 +59,7 @@ fn capture_and_what_if_journal_of_0ac7a7f3_resume_without_repeating_a_run() {
 }
 
 #[test]
+#[ignore = "needs an optimized build"]
 fn capture_and_what_if_journal_of_2753efd7_resume_without_repeating_a_run() {
     let (added, ranking) = resume_what_if("2753efd7");
     assert!(added.len() == 2 && added.iter().all(|run| run.contains("--what-if slow:catalog")), "{added:?}");

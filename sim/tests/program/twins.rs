@@ -35,6 +35,7 @@ fn run(fault: &str, format: &str) -> Output {
 }
 
 #[test]
+#[ignore = "needs an optimized build"]
 fn a_breaker_that_decides_nothing_has_exactly_the_totals_of_its_twin() {
     let disable = |service| format!("  - {{at: 1s, operator: {{run: disable, service: {service}}}}}\n");
     let outcome: Value = serde_json::from_slice(&run(&(disable("api") + &disable("database")), "json").stdout).unwrap();

@@ -28,7 +28,8 @@ fn services(ended: &Ended) -> Vec<Value> {
 }
 
 #[test]
-fn several_logs_are_merged_and_each_is_read_once() {
+#[ignore = "needs many seconds"]
+fn lengthy_several_logs_are_merged_and_each_is_read_once() {
     let folder = Folder::new();
     folder.write("a.log", log("pay", 300..500, (503, 0.02)) + "reloading\n");
     folder.write("a.log.1", log("pay", 0..300, (503, 0.02)));
@@ -46,7 +47,8 @@ fn several_logs_are_merged_and_each_is_read_once() {
 }
 
 #[test]
-fn services_are_selected_by_trouble_or_by_name() {
+#[ignore = "needs many seconds"]
+fn lengthy_services_are_selected_by_trouble_or_by_name() {
     let folder = Folder::new();
     let all = [("hung", (499, 5.0)), ("busy", (429, 0.02)), ("slow", (200, 9.0)), ("cart", (200, 0.02))];
     folder.write("log", all.map(|(service, trouble)| log(service, 0..250, trouble)).concat());

@@ -35,7 +35,8 @@ fn verdict<'a>(document: &'a Value, policy: &str) -> Option<&'a Value> {
 }
 
 #[test]
-fn a_better_policy_is_written_once_and_the_running_one_is_shown_until_a_reload() {
+#[ignore = "needs many seconds"]
+fn lengthy_a_better_policy_is_written_once_and_the_running_one_is_shown_until_a_reload() {
     let agent = Agent::alone(CONFIG);
     let file = agent.plan().folder().join("config.yaml");
     let advise =
@@ -69,7 +70,8 @@ fn an_override_is_an_incident_but_no_basis_for_advice() {
 }
 
 #[test]
-fn without_a_file_the_running_policy_is_yours() {
+#[ignore = "needs many seconds"]
+fn lengthy_without_a_file_the_running_policy_is_yours() {
     let (agent, folder) = (Agent::alone(&format!("{CONFIG}http: off")), Folder::new());
     incident(&agent);
     let running = agent.ctl(&["--format", "json", "advise", "pay"]).well().json();

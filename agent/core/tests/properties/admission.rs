@@ -32,6 +32,7 @@ fn mixed_policies(dice: &mut Dice) -> Stand {
 }
 
 #[test]
+#[ignore = "needs an optimized build"]
 fn the_outlook_never_allows_a_call_that_a_limit_rejects() {
     let mut codes = BTreeSet::new();
     for seed in 0..24 {

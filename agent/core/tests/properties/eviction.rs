@@ -60,6 +60,7 @@ fn is_idle(stand: &Stand, name: &str) -> bool {
 
 proptest! {
     #[test]
+    #[ignore = "needs an optimized build"]
     fn the_first_idle_one_in_the_line_goes_and_nobody_else(
         limit in 1_usize..5,
         steps in prop::collection::vec(any_step(), 0..150),

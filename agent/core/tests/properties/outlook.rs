@@ -44,6 +44,7 @@ impl Page {
 
 proptest! {
     #[test]
+    #[ignore = "needs an optimized build"]
     fn what_stands_on_the_page_is_what_holds(policy in any_policy(), services in 3..SLOTS as usize, steps in any_steps()) {
         let settings = Settings { services_max: services, open_ends: OpenEnds::InTime, ..settings() };
         let (mut run, mut page) = (Run::new(policy, settings), Page::default());

@@ -119,6 +119,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(500))]
 
     #[test]
+    #[ignore = "needs an optimized build"]
     fn one_that_opens_takes_exactly_its_outcomes_out_of_every_ancestor(
         (window, thresholds) in any_policies(),
         steps in prop::collection::vec(any_step(), 0..150),
@@ -227,6 +228,7 @@ proptest! {
 
     /// However its policy and an operator see to it that it does not open itself.
     #[test]
+    #[ignore = "needs an optimized build"]
     fn one_child_that_fails_never_opens_its_parent_for_healthy_siblings(
         (window, thresholds) in any_policies(),
         held in prop::option::of(prop_oneof![

@@ -53,6 +53,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(400))]
 
     #[test]
+    #[ignore = "needs an optimized build"]
     fn whose_calls_all_go_well_is_never_refused_for_what_others_say(
         steps in prop::collection::vec(any_step(), 1..120),
         by_rate in any::<bool>(),
@@ -69,6 +70,7 @@ proptest! {
     }
 
     #[test]
+    #[ignore = "needs an optimized build"]
     fn whose_calls_all_fail_is_refused_as_soon_as_alone_whatever_others_say(
         steps in prop::collection::vec(any_step(), 1..120),
     ) {

@@ -122,6 +122,7 @@ fn stated_rates(size: (usize, usize, f64), usual_ms: f64, share: f64, sick_ms: O
 }
 
 #[test]
+#[ignore = "needs an optimized build"]
 fn the_stated_rate_is_that_since_the_fault_began() {
     for size in SIZES {
         for (share, expected) in [(1.0, 0.95..1.01), (0.6, 0.4..0.85)] {

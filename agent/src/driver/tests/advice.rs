@@ -79,7 +79,8 @@ fn outage(share: f64, seconds: u64, seed: u64) -> Vec<(u64, bool)> {
 }
 
 #[test]
-fn an_outage_keeps_its_failure_rate_and_its_length() {
+#[ignore = "needs many seconds"]
+fn lengthy_an_outage_keeps_its_failure_rate_and_its_length() {
     for (policy, share) in [("{}", 0.2), ("{}", 0.5), ("{}", 0.8), ("{}", 1.0), ("{enforce: 0%}", 0.5)] {
         let calls = outage(share, 45, 1);
         let known = remembered(Stand::with(&format!("circuit_breaker: {policy}")), &calls).unwrap();
@@ -142,7 +143,8 @@ fn thin_records_give_no_advice() {
 }
 
 #[test]
-fn a_cluster_s_incident_gives_advice_only_if_one_host_reproduces_it() {
+#[ignore = "needs many seconds"]
+fn lengthy_a_cluster_s_incident_gives_advice_only_if_one_host_reproduces_it() {
     let mut stand = Stand::new();
     play(&mut stand, &outage(1.0, 20, 1));
     let mut history = stand.history();

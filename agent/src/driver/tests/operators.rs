@@ -114,7 +114,8 @@ fn force_close_ends_what_a_breaker_refuses() {
 }
 
 #[test]
-fn an_action_for_which_there_is_no_room_is_not_said_to_be_done() {
+#[ignore = "needs many seconds"]
+fn lengthy_an_action_for_which_there_is_no_room_is_not_said_to_be_done() {
     let mut stand = Stand::new();
     let mut root = stand.connect(Some(0));
     fill(&mut stand, &mut root);

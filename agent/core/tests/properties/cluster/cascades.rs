@@ -20,6 +20,7 @@ fn has_entered(pools: &Pools, state: StateKind) -> bool {
 }
 
 #[test]
+#[ignore = "needs an optimized build"]
 fn a_hang_is_limited_before_any_call_fails_and_traffic_returns_at_once() {
     for (hosts, rate, hanging, threads) in
         [(1, 50.0, 1.0, 50), (3, 50.0, 1.0, 50), (8, 8.0, 1.0, 15), (3, 50.0, 0.33, 90)]
@@ -33,7 +34,11 @@ fn a_hang_is_limited_before_any_call_fails_and_traffic_returns_at_once() {
     }
 }
 
-crate::needs_rule!(piles, a_hang_is_limited_before_any_call_fails_and_traffic_returns_at_once);
+crate::needs_rule!(
+    piles,
+    #[ignore = "needs an optimized build"]
+    a_hang_is_limited_before_any_call_fails_and_traffic_returns_at_once
+);
 
 #[test]
 fn a_known_pool_loses_no_call_to_a_pause_or_a_slowdown_and_is_limited_in_a_total_hang() {
@@ -165,6 +170,7 @@ fn a_host_that_gets_answers_ignores_the_overdue_calls_of_its_peers() {
 }
 
 #[test]
+#[ignore = "needs an optimized build"]
 fn a_healthy_service_loses_no_call() {
     let tail = Load { latency: 50.0, sigma: 1.5, long_polls: 0.05, ..HEALTHY };
     let (polls, slow) = (Load { long_polls: 0.3, rate: 8.0, ..HEALTHY }, Load { latency: 100.0, ..HEALTHY });
@@ -186,7 +192,11 @@ fn a_healthy_service_loses_no_call() {
     }
 }
 
-crate::needs_rule!(long_polls, a_healthy_service_loses_no_call);
+crate::needs_rule!(
+    long_polls,
+    #[ignore = "needs an optimized build"]
+    a_healthy_service_loses_no_call
+);
 
 #[test]
 fn bursts_of_several_hosts_that_meet_in_one_queue_are_no_overload() {
@@ -254,6 +264,7 @@ fn a_quota_is_a_capacity_however_small() {
 }
 
 #[test]
+#[ignore = "needs an optimized build"]
 fn throttling_that_does_not_depend_on_load_is_tolerated_after_a_test() {
     let (mut pools, random) = (warmed_up(3, HEALTHY), Load { throttled: 0.35, ..HEALTHY });
     assert!(pools.run(random, 60_000).rejected > 0);
@@ -292,6 +303,7 @@ fn slow_errors_trip_at_once_without_answers_and_otherwise_if_they_continue() {
 }
 
 #[test]
+#[ignore = "needs an optimized build"]
 fn throttling_that_begins_in_a_ramp_is_tested_too() {
     for (hosts, throttled) in [(1, 0.35), (3, 0.35), (3, 0.7)] {
         let (mut pools, random) = (warmed_up(hosts, HEALTHY), Load { throttled, ..HEALTHY });

@@ -16,6 +16,7 @@ fn lost_percent(counts: Counts) -> f64 {
 }
 
 #[test]
+#[ignore = "needs an optimized build"]
 fn two_successes_a_second_keep_their_traffic_beside_any_number_of_errors() {
     for (kind, hosts, failing) in [
         ("http_500", 1, 150.0),

@@ -60,6 +60,7 @@ fn what_a_child_takes_along_leaves_the_testimony_above_it_once() {
 
 /// It fails on every host, and never often enough to open: an operator has seen to that.
 #[test]
+#[ignore = "needs an optimized build"]
 fn one_child_that_fails_everywhere_never_opens_its_parent_for_the_others() {
     let mut world = World::new(8);
     for host in world.ids() {

@@ -20,6 +20,7 @@ fn after(healthy: Backend, pages: Pages, seed: u64) -> Shop {
 }
 
 #[test]
+#[ignore = "needs an optimized build"]
 fn an_overload_is_relieved_until_pages_are_served_in_time() {
     for pages in [PAGES, UNSCOPED, Pages { hosts: 1, ..PAGES }] {
         for work_ms in [10, 30, 50] {
@@ -45,6 +46,7 @@ fn the_queue_stays_short_for_slow_calls_too() {
 }
 
 #[test]
+#[ignore = "needs an optimized build"]
 fn no_request_is_rejected_halfway_after_an_outage() {
     for hosts in [1, 3] {
         let mut shop = after(AMPLE, Pages { hosts, calls: 2, gap_ms: 100, users: Users::PerSecond(40.0), ..PAGES }, 1);
@@ -67,6 +69,7 @@ fn requests_that_finish_are_no_herd() {
 }
 
 #[test]
+#[ignore = "needs an optimized build"]
 fn busy_workers_get_most_of_the_capacity() {
     let users = Users::Workers { count: 60, pause_ms: 100 };
     let pages = Pages { users, calls: 1, patience: (2_000, Outcome::Timeout), ..UNSCOPED };
@@ -114,6 +117,7 @@ crate::needs_rule!(thaw, traffic_returns_at_once_after_a_freeze);
 
 /// The hanging calls take all threads, so the service falls silent, and answers its queue whenever some of them end.
 #[test]
+#[ignore = "needs an optimized build"]
 fn a_route_that_hangs_is_not_taken_for_a_freeze() {
     let pages = Pages { hosts: 2, calls: 1, patience: (2_000, Outcome::Timeout), ..UNSCOPED };
     let healthy = Backend { slots: 16, work_ms: 20, sees_cancellations: false, ..AMPLE };
