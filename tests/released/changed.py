@@ -23,8 +23,9 @@ class Suite:
     implicit: list[str]
 
 
-# The test vectors and the protocol's examples, whose names a test can compute.
-DATA = ["tests/data/**/*", "client/tests/golden/*"]
+# The fixtures of all languages. A test can compute the names of the releases' files and the protocol's examples.
+VECTORS = ["tests/data/*.json"]
+DATA = ["tests/data/*/**/*", "client/tests/golden/*"]
 
 # The other modules' tests need a database or Kafka.
 JAVA_MODULES = ["core", "grpc", "spring-boot-starter", "spring-tests", "balancer-tests"]
@@ -49,7 +50,9 @@ SUITES = {
     "node": Suite(tests=["client/node/test/*.test.mjs"], named=["client/node/test/**/*", "client/node/README.md"], implicit=[]),
     # The files of a package share all their names.
     "go": Suite(
-        tests=["client/go/**/*_test.go"], named=[], implicit=["client/go/**/*_test.go", "client/go/internal/testkit/*"]
+        tests=["client/go/**/*_test.go"],
+        named=[],
+        implicit=["client/go/**/*_test.go", "client/go/internal/testkit/*", *VECTORS],
     ),
 }
 
@@ -65,7 +68,7 @@ def changed_tests(suite: Suite, released: Path, current: Path) -> list[Path]:
     tests = files(released, suite.tests)
     if any(map(differs, files(released, DATA + suite.implicit))):
         return sorted(tests)
-    unchanged = {path: (released / path).read_text(errors="replace") for path in tests | files(released, suite.named)}
+    unchanged = {path: (released / path).read_text(errors="replace") for path in tests | files(released, VECTORS + suite.named)}
     found = set(filter(differs, unchanged))
     while found:
         name = re.compile("|".join(rf"\b{re.escape(path.stem)}\b" for path in found))

@@ -14,10 +14,11 @@ RELEASE = {
     f"{PYTHON}/workload.py": "",
     f"{PYTHON}/test_a.py": "from .pods import Pod",
     f"{PYTHON}/test_b.py": "from .test_a import Base",
-    f"{PYTHON}/test_c.py": "open('README.md'); staged = 1",
+    f"{PYTHON}/test_c.py": "open('README.md'); open('errors.json'); staged = 1",
     "client/python/README.md": "",
     "client/go/a_test.go": "",
     "client/go/b_test.go": "",
+    "client/tests/golden/hellos.txt": "",
     "tests/data/errors.json": "",
 }
 
@@ -46,11 +47,13 @@ class Selection(unittest.TestCase):
 
     def test_a_changed_fixture_selects_its_direct_and_indirect_users(self):
         self.assertEqual(selected({f"{PYTHON}/stage.py": "other"}), "test_a test_b")
-        self.assertEqual(selected({"client/python/README.md": "other"}), "test_c")
+        for name in ["client/python/README.md", "tests/data/errors.json"]:
+            self.assertEqual(selected({name: "other"}), "test_c")
 
     def test_an_implicit_fixture_selects_every_test(self):
-        for name in [f"{PYTHON}/__init__.py", "tests/data/errors.json"]:
+        for name in [f"{PYTHON}/__init__.py", "client/tests/golden/hellos.txt"]:
             self.assertEqual(selected({name: "other"}), "test_a test_b test_c")
 
     def test_go_files_are_fixtures_of_each_other(self):
-        self.assertEqual(selected({"client/go/a_test.go": "other"}, "go"), "a_test b_test")
+        for name in ["client/go/a_test.go", "tests/data/errors.json"]:
+            self.assertEqual(selected({name: "other"}, "go"), "a_test b_test")
