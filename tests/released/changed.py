@@ -19,7 +19,7 @@ class Suite:
     tests: list[str]
     # The fixtures that a test mentions if it uses them.
     named: list[str]
-    # The fixtures that any test can use without their name.
+    # The fixtures that any test can use without their name, and the files that say which tests run. New ones count too.
     implicit: list[str]
 
 
@@ -44,10 +44,18 @@ SUITES = {
     "java": Suite(
         tests=[f"client/java/{module}/src/test/**/*Test.java" for module in JAVA_MODULES],
         named=[f"client/java/{module}/src/test/**/*" for module in JAVA_MODULES],
-        # Spring finds the application by scanning.
-        implicit=["client/java/*/src/test/resources/**/*", "client/java/spring-tests/src/test/**/Shop.java"],
+        implicit=[
+            "client/java/pom.xml",
+            *(f"client/java/{module}/{path}" for module in JAVA_MODULES for path in ["pom.xml", "src/test/resources/**/*"]),
+            # Spring finds the application by scanning.
+            "client/java/spring-tests/src/test/**/Shop.java",
+        ],
     ),
-    "node": Suite(tests=["client/node/test/*.test.mjs"], named=["client/node/test/**/*", "client/node/README.md"], implicit=[]),
+    "node": Suite(
+        tests=["client/node/test/*.test.mjs"],
+        named=["client/node/test/**/*", "client/node/README.md"],
+        implicit=["client/node/package.json"],
+    ),
     # The files of a package share all their names.
     "go": Suite(
         tests=["client/go/**/*_test.go"],
@@ -66,7 +74,8 @@ def changed_tests(suite: Suite, released: Path, current: Path) -> list[Path]:
         return not (current / path).is_file() or (current / path).read_bytes() != (released / path).read_bytes()
 
     tests = files(released, suite.tests)
-    if any(map(differs, files(released, DATA + suite.implicit))):
+    added = files(current, suite.implicit) - files(released, suite.implicit)
+    if added or any(map(differs, files(released, DATA + suite.implicit))):
         return sorted(tests)
     unchanged = {path: (released / path).read_text(errors="replace") for path in tests | files(released, VECTORS + suite.named)}
     found = set(filter(differs, unchanged))

@@ -16,6 +16,8 @@ RELEASE = {
     f"{PYTHON}/test_b.py": "from .test_a import Base",
     f"{PYTHON}/test_c.py": "open('README.md'); open('errors.json'); staged = 1",
     "client/python/README.md": "",
+    "client/node/package.json": "",
+    "client/node/test/a.test.mjs": "",
     "client/go/a_test.go": "",
     "client/go/b_test.go": "",
     "client/tests/golden/hellos.txt": "",
@@ -54,6 +56,10 @@ class Selection(unittest.TestCase):
         for name in [f"{PYTHON}/__init__.py", "client/tests/golden/hellos.txt"]:
             self.assertEqual(selected({name: "other"}), "test_a test_b test_c")
 
+    def test_a_changed_runner_selects_every_test(self):
+        self.assertEqual(selected({}, "node"), "")
+        self.assertEqual(selected({"client/node/package.json": "other"}, "node"), "a.test")
+
     def test_go_files_are_fixtures_of_each_other(self):
-        for name in ["client/go/a_test.go", "tests/data/errors.json"]:
+        for name in ["client/go/a_test.go", "client/go/new_test.go", "tests/data/errors.json"]:
             self.assertEqual(selected({name: "other"}, "go"), "a_test b_test")
