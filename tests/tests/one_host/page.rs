@@ -263,9 +263,6 @@ async fn slow_calls_are_told_from_fast_ones() {
     let client = client(&agent);
     let service = client.service("payments");
     let first = by_page(&client, &service).await;
-    // Those calls took real time, so a busy machine can have made them slow.
-    flush(&client).await;
-    let slow_before = agent.service("payments").window.slow;
     for (calls, took) in [(7, 50), (5, 150)] {
         for _ in 0..calls {
             service.acquire().await.expect("allowed").success_after(Duration::from_millis(took));
@@ -281,7 +278,7 @@ async fn slow_calls_are_told_from_fast_ones() {
     let calls = first + 13;
     eventually("all outcomes", || async { (agent.service("payments").window.total == calls).then_some(()) }).await;
     let window = agent.service("payments").window;
-    assert_eq!(window.slow - slow_before, 6, "{window:?}");
+    assert_eq!(window.slow, 6, "{window:?}");
 }
 
 /// However they end, and also while nobody begins another.
