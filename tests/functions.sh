@@ -12,6 +12,10 @@ last_release=154ee41a
 # shellcheck disable=SC2034 # The scripts that source this file use it.
 optimized=(--locked --profile sim --package breaker-core --package breaker-agent --package breaker-sim)
 
+# Clippy's arguments. `--all-targets` leaves out the test programs that the first tier does not build.
+# shellcheck disable=SC2034 # The scripts that source this file use it.
+linted=(--locked --workspace --all-features --all-targets --test external --test kubernetes)
+
 # Prints a command as a heading, runs it, and prints how long it took.
 step() {
   local started=$SECONDS
@@ -33,8 +37,10 @@ install_packages() {
   done
   ((${#missing[@]})) || return 0
   command -v apt-get >/dev/null || fail "install these packages, or their equivalents on this system: ${missing[*]}"
-  step apt-get update -qq
-  step env DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends "${missing[@]}"
+  # Stages run side by side, and apt would fail while another has its lock.
+  step flock /run/lock/breakerd-apt apt-get update -qq
+  step flock /run/lock/breakerd-apt env DEBIAN_FRONTEND=noninteractive \
+    apt-get install -y -qq --no-install-recommends "${missing[@]}"
 }
 
 # Puts a Python environment with the client's development tools first on the PATH.

@@ -25,28 +25,31 @@ stage() (
   printf '%s\t%s\t%s\t%s\n' "$status" $((SECONDS - started)) "$cpu" "$name" >>"$BREAKERD_STAGES/results"
 )
 
-# Starts a command at the lowest priority, in its own process group.
+# The process groups of the running jobs, by name.
+declare -A background=()
+
+# Starts the function $1 as a job in its own process group.
 start_in_background() {
   set -m
-  (renice 19 "$BASHPID" >/dev/null; "$@") </dev/null >"$BREAKERD_STAGES/background.log" 2>&1 &
-  background=$!
+  "$1" </dev/null >"$BREAKERD_STAGES/$1.log" 2>&1 &
+  background[$1]=$!
   set +m
 }
 
-# Waits for that command, and shows its progress.
+# Waits for the job $1, and shows its progress.
 finish_background() {
-  local log=$BREAKERD_STAGES/background.log
+  local log=$BREAKERD_STAGES/$1.log
   # An earlier stage may have left standard output non-blocking. The whole log would then overflow a pipe.
-  tail --lines +1 --follow --pid "$background" "$log" | grep --line-buffered -E '^(==|test result)'
-  wait "$background"
-  background=
+  tail --lines +1 --follow --pid "${background[$1]}" "$log" | grep --line-buffered -E '^(==|test result)'
+  wait "${background[$1]}"
+  unset "background[$1]"
   grep --after-context 6 ' panicked at ' "$log" | head --lines 100 || true
   grep --before-context 100 '^==== .* failed$' "$log" | cut --characters -300 || true
 }
 
 print_stages() {
   local status=$?
-  [ -z "${background:-}" ] || kill -- "-$background" 2>/dev/null || true
+  ((${#background[@]} == 0)) || kill -- "${background[@]/#/-}" 2>/dev/null || true
   awk -F '\t' -v total="$SECONDS" '
     BEGIN { printf "\n%8s %8s  %s\n", "wall (s)", "CPU (s)", "stage" }
     { printf "%8d %8d  %s%s\n", $2, $3, $4, $1 ? ": FAILED" : ""; cpu += $3; failures += $1 }

@@ -28,12 +28,21 @@ impl Timing {
 
 /// Runs each scenario, a function that returns its [`Timing`]s, as two tests. `behaviour` has only the scenario's own
 /// assertions. `benchmark` also asserts the timings, and `tests/real-time` runs it alone.
+///
+/// After `lengthy:`, the first test is `lengthy_behaviour`, which the gate runs outside the first tier.
 #[macro_export]
 macro_rules! timed {
-    ($($scenario:ident),+ $(,)?) => {$(
+    ($($scenario:ident),+ $(,)?) => {
+        $($crate::timed!(@tests $scenario, behaviour);)+
+    };
+    (lengthy: $($scenario:ident),+ $(,)?) => {
+        $($crate::timed!(@tests $scenario, #[ignore = "needs many seconds"] lengthy_behaviour);)+
+    };
+    (@tests $scenario:ident, $(#[$attribute:meta])? $behaviour:ident) => {
         mod $scenario {
             #[test]
-            fn behaviour() {
+            $(#[$attribute])?
+            fn $behaviour() {
                 super::$scenario();
             }
 
@@ -43,5 +52,5 @@ macro_rules! timed {
                 super::$scenario().into_iter().for_each($crate::harness::Timing::assert_within_limit);
             }
         }
-    )+};
+    };
 }

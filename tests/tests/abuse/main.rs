@@ -80,9 +80,8 @@ fn malformed_datagrams_change_nothing_of_what_peers_have_said() -> [Timing; 2] {
     timing
 }
 
+timed!(random_bytes_at_the_socket_harm_nobody, malformed_frames_end_their_connection_and_nothing_else);
 timed!(
-    random_bytes_at_the_socket_harm_nobody,
-    malformed_frames_end_their_connection_and_nothing_else,
-    malformed_datagrams_are_counted_and_nothing_else,
+    lengthy: malformed_datagrams_are_counted_and_nothing_else,
     malformed_datagrams_change_nothing_of_what_peers_have_said
 );

@@ -239,8 +239,5 @@ fn every_flag_can_be_a_variable_and_the_flag_goes_first() {
     assert!(fields.contains("ready") && fields.contains("2 seeds") && fields.contains("v.sock"), "{fields}");
 }
 
-timed!(
-    an_agent_whose_log_nobody_takes_goes_on_and_can_be_stopped,
-    a_signal_ends_it_well_whoever_is_connected,
-    what_is_in_flight_at_the_end_is_answered_whole
-);
+timed!(lengthy: an_agent_whose_log_nobody_takes_goes_on_and_can_be_stopped);
+timed!(a_signal_ends_it_well_whoever_is_connected, what_is_in_flight_at_the_end_is_answered_whole);

@@ -56,4 +56,4 @@ fn many_services_are_read_without_keeping_a_call_waiting() -> [Timing; 1] {
     [Timing { step: "the slowest call", took: slowest, limit: took / 5 }]
 }
 
-timed!(many_services_are_read_without_keeping_a_call_waiting);
+timed!(lengthy: many_services_are_read_without_keeping_a_call_waiting);
