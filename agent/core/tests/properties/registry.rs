@@ -1,5 +1,6 @@
 //! Laws of the registry as a whole, over a small tree of services and with limits that are met all the time.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use breaker_core::breaker::Admission;
@@ -114,7 +115,19 @@ fn reserved(stand: &Stand) -> Vec<(String, StateKind, u64, u64)> {
         .collect()
 }
 
-fn check(stand: &Stand, settings: &Settings) -> Result<(), TestCaseError> {
+/// The probes of each HalfOpen service whose lease has expired.
+fn overdue_probes(stand: &Stand) -> BTreeMap<String, u64> {
+    let views = stand.registry.services().views_after(None);
+    views
+        .filter_map(|view| match view.breaker.state() {
+            State::HalfOpen { overdue, .. } => Some((view.name.to_string(), *overdue)),
+            _ => None,
+        })
+        .collect()
+}
+
+/// `late` has each HalfOpen service's overdue probes that have ended. Each counts, although another has taken its place.
+fn check(stand: &Stand, settings: &Settings, late: &BTreeMap<String, u64>) -> Result<(), TestCaseError> {
     prop_assert!(stand.registry.services().tracked() <= settings.services_max);
     prop_assert!(stand.registry.permits().len() <= settings.permits_max);
     let in_flight: u64 = stand.registry.services().views_after(None).map(|view| view.in_flight).sum();
@@ -125,7 +138,8 @@ fn check(stand: &Stand, settings: &Settings) -> Result<(), TestCaseError> {
         }
         let (Verdict::Permits(limit) | Verdict::Successes(limit)) = view.breaker.policy().half_open.verdict;
         if let State::HalfOpen { probes_in_flight, probes, .. } = view.breaker.state() {
-            // Only probes without a verdict make room beyond the limit.
+            // Only those, and probes without a verdict, make room beyond the limit.
+            let limit = limit + late[view.name.as_str()];
             prop_assert!(settings.cluster.guards.fresh_evidence || probes_in_flight + probes.counts().total <= limit);
         }
     }
@@ -149,13 +163,22 @@ proptest! {
         settings in any_settings(),
         steps in any_steps(),
     ) {
-        let mut run = Run::new(policy, settings.clone());
+        let (mut run, mut late) = (Run::new(policy, settings.clone()), BTreeMap::new());
         for (at, step) in &steps {
             // What is due by now may close by itself; what is held shut after that stays.
             run.stand.advance();
             let held = not_closed(&run.stand);
+            let before = overdue_probes(&run.stand);
             run.step(NAMES[*at], step);
-            check(&run.stand, &settings)?;
+            late = overdue_probes(&run.stand)
+                .into_iter()
+                .map(|(name, overdue)| {
+                    let ended = before.get(&name).map_or(0, |before| before.saturating_sub(overdue));
+                    let count = late.get(&name).unwrap_or(&0) + ended;
+                    (name, count)
+                })
+                .collect();
+            check(&run.stand, &settings, &late)?;
             for name in held {
                 prop_assert!(run.stand.registry.services().view(&name).is_some(), "{} was evicted", name);
             }
