@@ -15,6 +15,9 @@ type keyValue struct{ key, value string }
 
 // addressOf returns host:port/path, or "" if the string has no host, or a password could be mistaken for it.
 func addressOf(text string) string {
+	if address, isRecord := addressOfRecord(text); isRecord {
+		return address
+	}
 	read := readList
 	if strings.ContainsAny(upTo(text, "="), ":/@?(") {
 		read = readURL
@@ -233,10 +236,35 @@ func upTo(text, stops string) string {
 	return text
 }
 
+// addressOfRecord reads JSON, and host:port with two or more further fields. The address may be empty.
+func addressOfRecord(text string) (address string, isRecord bool) {
+	if jsonStart.MatchString(text) {
+		return "", true
+	}
+	at := colonFields.FindStringSubmatchIndex(text)
+	switch {
+	case at == nil || isIPv6(upTo(text[at[2]:], "%/?#")):
+		return "", false
+	case strings.Contains(text, "@"): // This could also be user:password@host.
+		return "", true
+	}
+	return text[at[2]:at[3]], true
+}
+
+func isIPv6(text string) bool {
+	return hexGroups.MatchString(text) && (strings.Contains(text, "::") || strings.Count(text, ":") >= 5)
+}
+
+// recordHost is as in proxy lists and .pgpass, whose host can be a socket's directory.
+const recordHost = `\[[0-9A-Za-z:.%]*\]|/[^:?#@=]*|[^:/?#@=\[]+|[0-9A-Fa-f:\\]{0,59}?[0-9A-Fa-f]`
+
 const spaces = " \t\n\v\f\r"
 
 var (
 	closers      = map[string]string{"'": "'", `"`: `"`, "{": "}"}
+	jsonStart    = regexp.MustCompile(`^[ \t\r\n]*[\[{][ \t\r\n\[{]*"`)
+	colonFields  = regexp.MustCompile(`^(?:[^:]*://)?((?:` + recordHost + `):(?:[0-9]{1,5}|\*)):[^:/?#,]*:`)
+	hexGroups    = regexp.MustCompile(`^[0-9A-Fa-f]{0,4}:[0-9A-Fa-f:.]*$`)
 	schemePrefix = regexp.MustCompile(`^[A-Za-z0-9+.:_-]*://`)
 	onlyPorts    = regexp.MustCompile(`^([^:]|:[0-9]+([,/]|$))*$`)
 	portStart    = regexp.MustCompile(`:[0-9]`)

@@ -13,7 +13,7 @@ const instanceNameMax = 128
 
 // instanceName returns one segment with the host, port and path of a list's entry. It is empty if they are unclear.
 func instanceName(text string) string {
-	if !strings.ContainsAny(text, "@=") {
+	if !mayHavePassword(text) {
 		if _, rest, hasScheme := strings.Cut(text, "://"); hasScheme {
 			text = rest
 		}
@@ -32,7 +32,15 @@ func instanceName(text string) string {
 
 // isAbridged returns whether the name may omit what distinguishes two hosts.
 func isAbridged(text, name string) bool {
-	return strings.ContainsAny(text, "@=") || len(name) > instanceNameMax-utf8.UTFMax
+	return mayHavePassword(text) || len(name) > instanceNameMax-utf8.UTFMax
+}
+
+func mayHavePassword(text string) bool {
+	if strings.ContainsAny(text, "@=") {
+		return true
+	}
+	_, isRecord := addressOfRecord(text)
+	return isRecord
 }
 
 func asSegment(address string) string {

@@ -17,6 +17,20 @@ def address_of(text: str) -> str | None:
     return None if address is None or _has(address, "=@?#;&" + SPACES) else address
 
 
+def address_of_record(text: str) -> str | None:
+    """Reads JSON, and `host:port` with two or more further fields. Returns None for other forms, and "" without an address."""
+    if JSON.match(text):
+        return ""
+    if not (fields := COLON_FIELDS.match(text)) or _is_ipv6(_until(text[fields.start(1) :], "%/?#")):
+        return None
+    # This could also be `user:password@host`.
+    return "" if "@" in text else fields[1]
+
+
+def _is_ipv6(text: str) -> bool:
+    return bool(re.fullmatch("[0-9A-Fa-f]{0,4}:[0-9A-Fa-f:.]*", text)) and ("::" in text or text.count(":") >= 5)
+
+
 def _read_list(text: str) -> str | None:
     """Reads `key=value` pairs. The first value shows whether semicolons or spaces separate them."""
     key, _, rest = text.partition("=")
@@ -172,6 +186,10 @@ def _has(text: str, characters: str) -> bool:
 
 
 SPACES = " \t\n\v\f\r"
+JSON = re.compile(r'[ \t\r\n]*[\[{][ \t\r\n\[{]*"')
+# As in proxy lists and `.pgpass`, whose host can be a socket's directory, and whose port can be `*`.
+HOST = r"\[[0-9A-Za-z:.%]*\]|/[^:?#@=]*|[^:/?#@=\[]+|[0-9A-Fa-f:\\]{0,59}?[0-9A-Fa-f]"
+COLON_FIELDS = re.compile(rf"(?:[^:]*://)?((?:{HOST}):(?:[0-9]{{1,5}}|\*)):[^:/?#,]*:")
 CLOSERS = {"'": "'", '"': '"', "{": "}"}
 # The only keys whose values are shown, by their letters.
 FIELDS = {

@@ -5,7 +5,7 @@ from __future__ import annotations
 import functools
 import re
 
-from .addresses import address_of
+from .addresses import address_of, address_of_record
 from .wire import NAME_MAX
 
 SERVICES_MAX = 16_384  # Services about which a client remembers anything: as many as a page has.
@@ -46,9 +46,9 @@ def prefixes(path: str) -> tuple[str, ...]:
 
 def instance_name(given: str) -> str:
     """Returns one segment with the host, port and path of a list's entry. It is empty if they are unclear."""
-    if "@" not in given and "=" not in given:
+    if not _may_have_password(given):
         return _cut(_segment(re.split("[?#]", given.split("://", 1)[-1], maxsplit=1)[0]), INSTANCE_MAX) or "_"
-    if (address := address_of(given)) is None:
+    if (address := address_of_record(given)) is None and (address := address_of(given)) is None:
         return ""
     if len(name := _segment(address)) <= INSTANCE_MAX:
         return name.decode()
@@ -59,7 +59,11 @@ def instance_name(given: str) -> str:
 
 def is_abridged(given: str, name: str) -> bool:
     """Whether the name may omit what distinguishes two hosts. A cut can remove a character of four bytes."""
-    return "@" in given or "=" in given or len(name.encode()) > INSTANCE_MAX - 4
+    return _may_have_password(given) or len(name.encode()) > INSTANCE_MAX - 4
+
+
+def _may_have_password(given: str) -> bool:
+    return "@" in given or "=" in given or address_of_record(given) is not None
 
 
 def _segment(address: str) -> bytes:

@@ -38,7 +38,7 @@ impl Names {
         }
         let name = name_of(given);
         // Such a name may omit what distinguishes two hosts. A cut can remove a character of four bytes.
-        let is_abridged = given.contains(['@', '=']) || name.len() > NAME_MAX - 4;
+        let is_abridged = may_have_password(given) || name.len() > NAME_MAX - 4;
         if self.0.len() < CACHED_MAX && given.len() <= CACHED_LEN_MAX {
             self.0.insert(given.into(), (Name::clone(&name), is_abridged));
         }
@@ -55,18 +55,22 @@ impl fmt::Debug for Names {
 
 /// Returns an empty name if the host, port and path are unclear.
 fn name_of(given: &str) -> Name {
-    if !given.contains(['@', '=']) {
+    if !may_have_password(given) {
         let rest = given.split_once("://").map_or(given, |(_, rest)| rest);
         let name = segment(rest.split_once(['?', '#']).map_or(rest, |(rest, _)| rest));
         return if name.is_empty() { "_".into() } else { name[..name.floor_char_boundary(NAME_MAX)].into() };
     }
-    let name = segment(&address::of(given).unwrap_or_default());
+    let name = address::of_record(given).map_or_else(|| segment(&address::of(given).unwrap_or_default()), segment);
     if name.len() <= NAME_MAX {
         return name.into();
     }
     // The hash keeps long addresses apart, and is the same on all hosts.
     let suffix = format!("~{:016x}", fnv1a(&name));
     format!("{}{suffix}", &name[..name.floor_char_boundary(NAME_MAX - suffix.len())]).into()
+}
+
+fn may_have_password(given: &str) -> bool {
+    given.contains(['@', '=']) || address::of_record(given).is_some()
 }
 
 fn segment(address: &str) -> String {

@@ -7,6 +7,10 @@ type Pair = [key: string, value: string];
 
 const SPACES = " \t\n\v\f\r";
 const CLOSERS: Record<string, string> = { "'": "'", '"': '"', "{": "}" };
+const JSON_START = /^[ \t\r\n]*[[{][ \t\r\n[{]*"/;
+/** As in proxy lists and `.pgpass`, whose host can be a socket's directory, and whose port can be `*`. */
+const COLON_FIELDS =
+  /^([^:]*:\/\/)?((?:\[[0-9A-Za-z:.%]*\]|\/[^:?#@=]*|[^:/?#@=[]+|[\dA-Fa-f:\\]{0,59}?[\dA-Fa-f]):(?:\d{1,5}|\*)):[^:/?#,]*:/;
 /** The only keys whose values are shown, by their letters. */
 const KEYS = {
   host: [
@@ -16,6 +20,19 @@ const KEYS = {
   port: ["port", "portnumber"],
   path: ["dbname", "database", "databasename", "initialcatalog", "servicename"],
 };
+
+/** Reads JSON, and `host:port` with two or more further fields. Returns undefined for other forms, and "" without an address. */
+export function addressOfRecord(text: string): string | undefined {
+  if (JSON_START.test(text)) return "";
+  const [, scheme = "", address] = COLON_FIELDS.exec(text) ?? [];
+  if (!address || isIpv6(until(text.slice(scheme.length), "%/?#"))) return undefined;
+  // This could also be `user:password@host`.
+  return text.includes("@") ? "" : address;
+}
+
+function isIpv6(text: string): boolean {
+  return /^[\dA-Fa-f]{0,4}:[\dA-Fa-f:.]*$/.test(text) && (text.includes("::") || text.split(":").length > 5);
+}
 
 /** Returns `host:port/path`, unless the string has no host, or a password could be mistaken for it. */
 export function addressOf(text: string): string | undefined {

@@ -1,16 +1,16 @@
 // The name under which an instance is reported.
 
-import { addressOf, trim } from "./address";
+import { addressOf, addressOfRecord, trim } from "./address";
 
 const NAME_BYTES_MAX = 128;
 
 /** Returns one segment with the host, port and path of a list's entry. It is empty if they are unclear. */
 export function nameOf(entry: string): string {
-  if (!/[@=]/.test(entry)) {
+  if (!mayHavePassword(entry)) {
     const [address = ""] = entry.replace(/^.*?:\/\//s, "").split(/[?#]/, 1);
     return cut(segment(address), NAME_BYTES_MAX) || "_";
   }
-  const name = segment(addressOf(entry) ?? "");
+  const name = segment(addressOfRecord(entry) ?? addressOf(entry) ?? "");
   if (Buffer.byteLength(name) <= NAME_BYTES_MAX) return name;
   // The hash keeps long addresses apart, and is the same on all hosts.
   const suffix = `~${fnv1a(name).toString(16).padStart(16, "0")}`;
@@ -19,7 +19,11 @@ export function nameOf(entry: string): string {
 
 /** Whether the name may omit what distinguishes two hosts. A cut can remove a character of four bytes. */
 export function isAbridged(entry: string, name: string): boolean {
-  return /[@=]/.test(entry) || Buffer.byteLength(name) > NAME_BYTES_MAX - 4;
+  return mayHavePassword(entry) || Buffer.byteLength(name) > NAME_BYTES_MAX - 4;
+}
+
+function mayHavePassword(entry: string): boolean {
+  return /[@=]/.test(entry) || addressOfRecord(entry) !== undefined;
 }
 
 function segment(address: string): string {

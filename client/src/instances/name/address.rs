@@ -9,6 +9,39 @@ pub(super) fn of(text: &str) -> Option<String> {
     address.filter(|address| !has(address, "=@?#;&") && !has(address, SPACES))
 }
 
+/// Reads JSON, and `host:port` with two or more further fields. The address of such a record may be empty.
+pub(super) fn of_record(text: &str) -> Option<&str> {
+    let value = text.trim_start_matches([' ', '\t', '\r', '\n']);
+    if value.starts_with(['[', '{']) && value.trim_start_matches([' ', '\t', '\r', '\n', '[', '{']).starts_with('"') {
+        return Some("");
+    }
+    let rest = text.split_once(':').and_then(|(_, rest)| rest.strip_prefix("//")).unwrap_or(text);
+    let address = rest.match_indices(':').take(UNBRACKETED_MAX + 1).find_map(|(end, _)| {
+        let (port, fields) = rest[end + 1..].split_once(':')?;
+        let is_port = port == "*" || (port.len() <= 5 && is_number(port));
+        let is_record = is_port && !has(fields.split_once(':')?.0, "/?#,") && is_host_of_record(&rest[..end]);
+        is_record.then(|| &rest[..=end + port.len()])
+    })?;
+    // With an `@`, this could also be `user:password@host`.
+    (!is_ipv6(until(rest, "%/?#"))).then_some(if text.contains('@') { "" } else { address })
+}
+
+/// As in proxy lists and `.pgpass`, whose host can be a socket's directory.
+fn is_host_of_record(host: &str) -> bool {
+    let bracketed = host.strip_prefix('[').and_then(|host| host.strip_suffix(']'));
+    let is_plain = !has(host, ":?#@=") && (host.starts_with('/') || !has(host, "/["));
+    let is_hex = host.chars().all(|c| c.is_ascii_hexdigit() || ":\\".contains(c));
+    let is_unbracketed = is_hex && host.len() <= UNBRACKETED_MAX && !host.ends_with([':', '\\']);
+    bracketed.is_some_and(|host| host.chars().all(|c| c.is_ascii_alphanumeric() || ":.%".contains(c)))
+        || (!host.is_empty() && (is_plain || is_unbracketed))
+}
+
+fn is_ipv6(text: &str) -> bool {
+    let first = until(text, ":");
+    let is_hex = text.chars().all(|c| c.is_ascii_hexdigit() || ":.".contains(c));
+    is_hex && first.len() <= 4 && !first.contains('.') && (text.contains("::") || text.matches(':').count() >= 5)
+}
+
 /// Reads `key=value` pairs. The first value shows whether semicolons or spaces separate them.
 fn read_list(text: &str) -> Option<String> {
     let (key, rest) = text.split_once('=')?;
@@ -196,5 +229,8 @@ fn until<'t>(text: &'t str, stops: &str) -> &'t str {
 fn has(text: &str, characters: &str) -> bool {
     text.contains(|c| characters.contains(c))
 }
+
+/// The length of an IPv6 address without brackets, whose colons may be escaped.
+const UNBRACKETED_MAX: usize = 60;
 
 const SPACES: &str = " \t\n\x0b\x0c\r";

@@ -22,6 +22,13 @@ final class Addresses {
   private static final Pattern PORT_START = Pattern.compile(":[0-9]");
   private static final Pattern HOST_END = Pattern.compile("(:[0-9]+|[)\\]])\\z");
   private static final Pattern NON_LETTERS = Pattern.compile("[^A-Za-z]+");
+  private static final Pattern JSON_START = Pattern.compile("[ \\t\\r\\n]*[\\[{][ \\t\\r\\n\\[{]*\"");
+  // As in proxy lists and .pgpass, whose host can be a socket's directory, and whose port can be an asterisk.
+  private static final String RECORD_HOST =
+      "\\[[0-9A-Za-z:.%]*\\]|/[^:?#@=]*|[^:/?#@=\\[]+|[0-9A-Fa-f:\\\\]{0,59}?[0-9A-Fa-f]";
+  private static final Pattern COLON_FIELDS =
+      Pattern.compile("(?:[^:]*://)?((?:" + RECORD_HOST + "):(?:[0-9]{1,5}|\\*)):[^:/?#,]*:");
+  private static final Pattern HEX_GROUPS = Pattern.compile("[0-9A-Fa-f]{0,4}:[0-9A-Fa-f:.]*");
   private static final int HOST = 0;
   private static final int PORT = 1;
   private static final int PATH = 2;
@@ -39,6 +46,26 @@ final class Addresses {
   static String of(String text) {
     String address = has(until(text, "="), ":/@?(") ? readUrl(text) : readList(text);
     return address == null || has(address, "=@?#;&" + SPACES) ? null : address;
+  }
+
+  /**
+   * Reads JSON, and {@code host:port} with two or more further fields. Returns null for other forms, and an empty string
+   * without an address.
+   */
+  static String ofRecord(String text) {
+    if (JSON_START.matcher(text).lookingAt()) {
+      return "";
+    }
+    Matcher fields = COLON_FIELDS.matcher(text);
+    if (!fields.lookingAt() || isIpv6(until(text.substring(fields.start(1)), "%/?#"))) {
+      return null;
+    }
+    // This could also be user:password@host.
+    return text.contains("@") ? "" : fields.group(1);
+  }
+
+  private static boolean isIpv6(String text) {
+    return HEX_GROUPS.matcher(text).matches() && (text.contains("::") || text.split(":", -1).length > 5);
   }
 
   /** Reads {@code key=value} pairs. The first value shows whether semicolons or spaces separate them. */

@@ -39,12 +39,13 @@ final class Instance {
 
   /** Returns one segment with the host, port and path of a list's entry. It is empty if they are unclear. */
   static String nameOf(String entry) {
-    if (entry.indexOf('@') < 0 && entry.indexOf('=') < 0) {
+    if (!mayHavePassword(entry)) {
       int scheme = entry.indexOf("://");
       String name = segment(SUFFIX.split(scheme < 0 ? entry : entry.substring(scheme + 3), 2)[0]);
       return name.isEmpty() ? "_" : cut(name, NAME_BYTES_MAX);
     }
-    String address = Addresses.of(entry);
+    String ofRecord = Addresses.ofRecord(entry);
+    String address = ofRecord == null ? Addresses.of(entry) : ofRecord;
     if (address == null) {
       return "";
     }
@@ -59,8 +60,11 @@ final class Instance {
 
   /** Returns whether the name may omit what distinguishes two hosts. A cut can remove a character of four bytes. */
   static boolean isAbridged(String entry, String name) {
-    return entry.indexOf('@') >= 0 || entry.indexOf('=') >= 0
-        || name.getBytes(StandardCharsets.UTF_8).length > NAME_BYTES_MAX - 4;
+    return mayHavePassword(entry) || name.getBytes(StandardCharsets.UTF_8).length > NAME_BYTES_MAX - 4;
+  }
+
+  private static boolean mayHavePassword(String entry) {
+    return entry.indexOf('@') >= 0 || entry.indexOf('=') >= 0 || Addresses.ofRecord(entry) != null;
   }
 
   private static String segment(String address) {
