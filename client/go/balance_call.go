@@ -37,7 +37,9 @@ type balancedCall struct {
 	current                 connectionUse // The zero value if the call has no connection that can be retired.
 	choice                  *choice       // Nil unless the call is reported for an address.
 	dialed                  string        // The address that the call has tried last.
-	isTraced                bool
+	status                  int           // Of the response, or zero.
+	answerTook              time.Duration // From getting the connection to the response.
+	isTraced, isJudged      bool
 	isReplacing, isReleased bool
 	unwatch                 func() bool
 }

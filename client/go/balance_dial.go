@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 )
 
 // addressDialer connects to one of a name's addresses. It includes the TLS handshake, because a frozen process accepts TCP.
@@ -41,8 +42,9 @@ func (d addressDialer) connect(ctx context.Context, network, target string) (net
 		return nil, &net.OpError{Op: "dial", Net: network, Err: err}
 	}
 	var start sync.Once
+	var handshakes atomic.Int32
 	hasStarted := false
-	socket, err := raceAddresses(ctx, call, addresses, func(ctx context.Context, address string) (net.Conn, error) {
+	socket, err := raceAddresses(ctx, call, addresses, &handshakes, func(ctx context.Context, address string) (net.Conn, error) {
 		socket, err := d.dial(ctx, network, address)
 		if err != nil || d.secured == nil {
 			return socket, err
@@ -52,6 +54,8 @@ func (d addressDialer) connect(ctx context.Context, network, target string) (net
 				call.handshakeStart()
 			}
 		})
+		handshakes.Add(1)
+		defer handshakes.Add(-1)
 		return d.handshake(ctx, tls.Client(socket, d.configFor(host, call.request)))
 	})
 	start.Do(func() {}) // An attempt that has lost must not run the hook later.

@@ -16,10 +16,6 @@ const (
 	// New instances get calls within about a minute, and connections that were opened together do not end together.
 	connectionAgeMin = 50 * time.Second
 	connectionAgeMax = 70 * time.Second
-
-	// A service that fails everywhere gets only a few more handshakes.
-	retirementBurst    = 10
-	retirementInterval = time.Second / 3
 )
 
 // origin is what a client knows about its connections to one name.
@@ -32,10 +28,10 @@ type origin struct {
 
 	mutex       sync.Mutex // Also guards its pools, connections and calls. All methods in this file need it.
 	pools       map[*sender]*originPool
-	refilled    time.Duration // When the token bucket is full again.
 	nextSweep   time.Duration
 	offered     []string      // The latest answer's addresses of the family in use.
 	connectTime time.Duration // Of the latest connection.
+	retirements
 }
 
 // originPool has the connections of one sender to an origin.
@@ -58,6 +54,8 @@ type keptConnection struct {
 	address                     string
 	expires, seen, askedToClose time.Duration
 	calls, unanswered           int
+	badRun                      int  // Its bad calls in a row.
+	isJudged                    bool // Whether it has had a good or bad call.
 	isHTTP1, isHTTP2            bool // Both are false while the protocol is unknown.
 	isProxied                   bool
 	isRetired, isClosed         bool
@@ -77,14 +75,6 @@ func (o *origin) poolOf(s *sender, at time.Duration) *originPool {
 		o.pools[s] = &originPool{connections: map[connectionKey]*keptConnection{}}
 	}
 	return o.pools[s]
-}
-
-// retireForToken leaves the connection in use if the bucket is empty.
-func (o *origin) retireForToken(k *keptConnection, at time.Duration) {
-	refilled := max(o.refilled, at) + retirementInterval
-	if !k.isRetired && refilled-at <= retirementBurst*retirementInterval {
-		o.refilled, k.isRetired = refilled, true
-	}
 }
 
 // find returns nil for a connection that has no TCP addresses.

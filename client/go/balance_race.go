@@ -9,12 +9,14 @@ import (
 	"os"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"time"
 )
 
 const (
 	attemptDelay    = 300 * time.Millisecond // As between the address families of a net.Dialer.
 	attemptDelayMin = 10 * time.Millisecond  // Keeps a call near its deadline from dialing all addresses at once.
+	busyWait        = 3 * time.Second        // Enough for the handshakes of an overloaded server.
 )
 
 // addressRace starts overlapping attempts to connect, until one succeeds.
@@ -22,6 +24,7 @@ type addressRace struct {
 	call          *balancedCall
 	families      [2][]string // The preferred one is first.
 	isFamilyKnown bool
+	isTimeKnown   bool
 	delay         time.Duration
 	tried         map[string]bool
 	attempts      []*dialAttempt
@@ -43,7 +46,8 @@ type dialResult struct {
 
 // raceAddresses returns the first connection, or else the first error.
 func raceAddresses(
-	ctx context.Context, call *balancedCall, addresses []string, connect func(context.Context, string) (net.Conn, error),
+	ctx context.Context, call *balancedCall, addresses []string, handshakes *atomic.Int32,
+	connect func(context.Context, string) (net.Conn, error),
 ) (net.Conn, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -53,9 +57,12 @@ func raceAddresses(
 	if d := call.detour; d != nil && usable > 1 && slices.Contains(addresses, d.from) {
 		r.tried[d.from], usable = true, usable-1
 	}
-	for failed := 0; failed < usable; {
+	for failed, hold := 0, time.Duration(0); failed < usable; {
 		var silence <-chan time.Time
-		if len(r.attempts) < usable {
+		wasHeld := hold > 0
+		if wasHeld {
+			silence, hold = time.After(hold), 0
+		} else if len(r.attempts) < usable {
 			go r.next(ctx).run(ctx, connect, results)
 			silence = time.After(r.delay)
 		}
@@ -63,6 +70,13 @@ func raceAddresses(
 		case <-silence:
 			latest := r.attempts[len(r.attempts)-1]
 			latest.err = cmp.Or(latest.err, os.ErrDeadlineExceeded)
+			// If two addresses are late in their handshakes, the service is probably busy.
+			if !wasHeld && r.isTimeKnown && handshakes.Load() > 1 {
+				hold = busyWait
+				if left := call.deadline - now(); left > 0 {
+					hold = min(hold, left*2/3)
+				}
+			}
 		case <-ctx.Done():
 			r.report(nil)
 			return nil, ctx.Err()
@@ -95,6 +109,7 @@ func newAddressRace(call *balancedCall, addresses []string) *addressRace {
 	defer o.mutex.Unlock()
 	// A distant or overloaded service must not get several handshakes for each connection.
 	r := &addressRace{call: call, isFamilyKnown: len(o.offered) > 0, delay: max(attemptDelay, 2*o.connectTime), tried: map[string]bool{}}
+	r.isTimeKnown = o.connectTime > 0
 	if left := call.deadline - now(); left > 0 {
 		r.delay = max(min(r.delay, left/3), attemptDelayMin)
 	}
@@ -142,7 +157,7 @@ func (r *addressRace) remember(offered []string, connectTime time.Duration) {
 	o := r.call.origin
 	o.mutex.Lock()
 	defer o.mutex.Unlock()
-	o.offered, o.connectTime = offered, connectTime
+	o.offered, o.connectTime = offered, cmp.Or(connectTime, o.connectTime)
 }
 
 // report blames neither the family that is not used, nor an address that has had less time than the winner, which may be nil.

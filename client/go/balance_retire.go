@@ -17,6 +17,7 @@ import (
 type connectionUse struct {
 	*keptConnection
 	socket     net.Conn
+	began      time.Duration
 	isAnswered bool
 }
 
@@ -47,7 +48,7 @@ func (c *balancedCall) take(got httptrace.GotConnInfo) bool {
 		return true
 	}
 	k.calls, k.unanswered = k.calls+1, k.unanswered+1
-	c.current = connectionUse{keptConnection: k, socket: got.Conn}
+	c.current = connectionUse{keptConnection: k, socket: got.Conn, began: at}
 	c.uses = append(c.uses, c.current)
 	if c.stopReplacing(); c.clone == c.pool.clone {
 		c.pool.latest = k
@@ -61,7 +62,7 @@ func (c *balancedCall) receive(response *http.Response) {
 	c.origin.mutex.Lock()
 	c.stopWaiting()
 	if c.current.keptConnection != nil && response != nil {
-		c.judge(response)
+		c.noteResponse(response)
 	}
 	isTraced := c.isTraced
 	c.origin.mutex.Unlock()
@@ -85,19 +86,30 @@ func (c *balancedCall) end(call ended) {
 	c.origin.mutex.Lock()
 	defer c.origin.mutex.Unlock()
 	c.permit.endChoice(c.choice, call)
-	// With HTTP/1, net/http has closed the connection.
-	if k := c.current.keptConnection; k != nil && c.hasStalled(call) && !k.isHTTP1 && !c.permit.isLate {
-		c.origin.retireForToken(k, now())
-		c.closeIfDrained(c.current)
+	if !c.isJudged {
+		c.isJudged = true
+		c.judge(c.outcomeForConnection(call))
 	}
 }
 
-// hasStalled includes a second attempt that is cut short, or else a frozen connection would get all of them.
-func (c *balancedCall) hasStalled(call ended) bool {
-	if c.permit.hasLost() {
-		return c.permit.attempt.Load().isOvertaken.Load() || c.detour != nil
+// breakStream takes the failure or timeout of a stream whose call has ended. The receiver may be nil.
+func (c *balancedCall) breakStream() {
+	if c != nil {
+		c.origin.mutex.Lock()
+		defer c.origin.mutex.Unlock()
+		c.judge(Outcome{Result: Failure})
 	}
-	return call.Result == Timeout || call.Result == Abandoned && c.detour != nil
+}
+
+// outcomeForConnection counts a second attempt that is cut short, or else a frozen connection would get all of them.
+func (c *balancedCall) outcomeForConnection(call ended) Outcome {
+	hasLost := c.permit.hasLost()
+	if hasLost && c.permit.attempt.Load().isOvertaken.Load() || c.detour != nil && (hasLost || call.Result == Abandoned) {
+		return Outcome{Result: Cancelled, Kind: overtaken}
+	} else if hasLost {
+		return notSent.Outcome
+	}
+	return call.Outcome
 }
 
 // release ends the call's hold on its connections.
@@ -144,18 +156,31 @@ func (c *balancedCall) mayClose(k *keptConnection) bool {
 	return isFree && c.body.isIntact() && (c.sender.ownsConnections() || len(c.uses) == 0)
 }
 
-func (c *balancedCall) judge(response *http.Response) {
+// judge times a success until its response begins, because the length of a body says nothing about a hang.
+func (c *balancedCall) judge(outcome Outcome) {
+	k, at := c.current.keptConnection, now()
+	took := at - c.current.began
+	if outcome.Result == Success {
+		took = c.answerTook
+	}
+	// With HTTP/1, net/http has closed the connection of a call that did not end with its status.
+	if k == nil || c.permit.isLate || k.isClosed || k.isHTTP1 && outcome.Result != Success && c.status < http.StatusBadRequest {
+		return
+	}
+	c.origin.judge(k, outcome, took, at)
+	c.closeIfDrained(c.current)
+}
+
+func (c *balancedCall) noteResponse(response *http.Response) {
+	c.status, c.answerTook = response.StatusCode, now()-c.current.began
 	k := c.current.keptConnection
 	k.isHTTP2 = k.isHTTP2 || response.ProtoMajor == 2
 	k.isHTTP1 = !k.isHTTP2 && response.ProtoMajor == 1
 	c.choice.rest(false) // The caller sets the pace of the body.
-	switch {
-	case k.isHTTP1 && (response.Close || response.StatusCode == http.StatusSwitchingProtocols):
+	if k.isHTTP1 && (response.Close || response.StatusCode == http.StatusSwitchingProtocols) {
 		// The connection has left the pool, and is not ours to close.
 		k.isClosed = true
 		delete(c.pool.connections, k.key)
-	case response.StatusCode >= 500:
-		c.origin.retireForToken(k, now())
 	}
 	// A body that is never closed must not hold its connection for good.
 	if ctx := c.request.Context(); ctx.Done() != nil {

@@ -56,6 +56,10 @@ func newSender(base http.RoundTripper) *sender {
 		s.obstacle = "Base has its own TLSNextProto"
 		return s
 	}
+	if hasOwnProtocol(transport) {
+		s.obstacle = "Base has a protocol from RegisterProtocol or http2.ConfigureTransports"
+		return s
+	}
 	if s.dial = standardDialer(transport); s.dial == nil {
 		s.obstacle = "Base has its own dialer"
 	}
@@ -71,6 +75,32 @@ func cloneTransport(base *http.Transport) *http.Transport {
 	clone := base.Clone()
 	clone.ForceAttemptHTTP2 = base.TLSNextProto["h2"] != nil
 	return clone
+}
+
+// hasOwnProtocol returns whether a clone would lose a registration that affects HTTP requests. Since Go 1.27, that is
+// also how golang.org/x/net/http2 passes its settings.
+func hasOwnProtocol(base *http.Transport) bool {
+	clone := cloneTransport(base)
+	clone.CloseIdleConnections() // This makes net/http register its own protocols.
+	return slices.ContainsFunc([]string{"http", "https", "http/2", "http/3"}, func(scheme string) bool {
+		own := registeredType(base, scheme)
+		return own != nil && own != registeredType(clone, scheme)
+	})
+}
+
+// registeredType reads a private field, because net/http does not list the registrations. It is nil if there is none.
+func registeredType(t *http.Transport, scheme string) reflect.Type {
+	value := reflect.ValueOf(t).Elem().FieldByName("altProto")
+	if value.Kind() == reflect.Struct {
+		value = value.FieldByName("v")
+	}
+	if value.Kind() != reflect.Interface || value.IsNil() || value.Elem().Type() != reflect.TypeFor[map[string]http.RoundTripper]() {
+		return nil
+	}
+	if found := value.Elem().MapIndex(reflect.ValueOf(scheme)); found.IsValid() && !found.IsNil() {
+		return found.Elem().Type()
+	}
+	return nil
 }
 
 func (s *sender) ownsConnections() bool {

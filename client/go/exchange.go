@@ -30,6 +30,7 @@ type exchange struct {
 	redirect               *http.Response // The response, if the caller may follow it.
 	status                 string         // The kind of an ignored status.
 	hasResponded, hasEnded bool
+	isStream               bool
 	closedAs               Result      // Set when the caller closes the body: Abandoned if it had stalled, or else Cancelled.
 	timeout                *time.Timer // Limits the wait for the response, and then each wait for its body.
 	idle                   *time.Timer // Returns the call's slot if the body is not being read.
@@ -107,7 +108,11 @@ func (e *exchange) fail(err error, kind string) error {
 	} else if isCancelled && result == "" {
 		result = Abandoned
 	}
-	if result == "" && outcome.Result == Failure && e.sourceErr == nil {
+	isBroken := result == "" && outcome.Result == Failure && e.sourceErr == nil
+	if e.isStream && e.closedAs == "" && (isBroken || result == Timeout) {
+		e.balanced.breakStream()
+	}
+	if isBroken {
 		e.stream.end(streamBroken)
 	} else {
 		e.stream.end(streamClosed)
@@ -171,7 +176,7 @@ func (e *exchange) receive(response *http.Response) {
 	} else {
 		response.Body = &download{ReadCloser: response.Body, exchange: e, isStream: isStream}
 	}
-	if isStream {
+	if e.isStream = isStream; isStream {
 		e.balanced.end(ended{Outcome: outcome})
 	}
 	switch {

@@ -34,17 +34,18 @@ type Transport struct {
 	Base http.RoundTripper
 	// Name returns the service of a request. The default is the [HostName] of its URL.
 	Name func(*http.Request) string
-	// Balance moves calls away from sick instances. A connection is retired after a 5xx or a timeout, up to three times a
-	// second for each name after the first ten, and at an age of about a minute. Its calls in flight continue.
+	// Balance moves calls away from sick instances. A connection is retired after a failure, a 429, a timeout or the
+	// cancellation of a hanging call, and at an age of about a minute. Its calls in flight continue. A name that fails
+	// everywhere has ten connections retired, and then three a second.
 	//
 	// If a name has several addresses, new connections follow their weights, as in [Choose], and those to an outlier are
-	// retired. If an address refuses, or has not finished its handshakes after 300 ms, another is tried. That needs a Base
+	// retired. If an address refuses, or is late in its handshakes, another is tried. That needs a Base
 	// that is an [*http.Transport] without a dialer, or with that of [http.DefaultTransport]. Any other Base only has its
 	// connections retired, and the client logs that once.
 	//
 	// An [*http.Transport] is cloned, so configure it before the first request, and close idle connections through this
-	// Transport. A clone lacks what [http.Transport.RegisterProtocol] has set for "http" or "https". With any other Base,
-	// or one with its own TLSNextProto, a retired HTTP/2 connection gets a last call. A request through a proxy is only guarded.
+	// Transport. With any other Base, or one with its own TLSNextProto or a protocol registered for HTTP, a retired HTTP/2
+	// connection gets a last call. A request through a proxy is only guarded.
 	Balance bool
 	// Repeatable gives a request a second attempt as [Service.Repeatable] describes, and implies Balance. It applies to GET,
 	// HEAD and OPTIONS without a body, and to those that [WithRepeatable] marks. An upgrade is never repeated, a request that

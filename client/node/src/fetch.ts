@@ -49,9 +49,10 @@ export interface FetchOptions extends WaitOptions {
    */
   readonly rejectAsNetworkError?: boolean;
   /**
-   * Avoids the sick instances behind a name. A connection is retired after a 5xx or a timeout, within a budget of ten
-   * and three more a second for each origin, and after about a minute. If the name has several addresses, new
-   * connections follow their weights and skip those that do not connect, and connections to a clear outlier are retired.
+   * Avoids the sick instances behind a name. A connection is retired after a failure, a 429, a timeout or the abort of a
+   * hanging call, and after about a minute. An origin that fails everywhere has ten retired, and then three a second. If
+   * the name has several addresses, new connections follow their weights and skip those that do not connect, and
+   * connections to a clear outlier are retired.
    *
    * To do so, it wraps the method `dispatch` of the global dispatcher, if that is an `Agent` without options. Only the
    * requests of this function are affected. Any other dispatcher keeps its requests, and has its HTTP/1.1 connections

@@ -3,33 +3,34 @@
 import type { UnderlyingSource } from "node:stream/web";
 
 import { closeBody, type Controller, isByteStream, observableBody, withBody } from "./download";
-import { outcomeOfError } from "./errors";
+import { outcomeOfAbort, outcomeOfError } from "./errors";
 import type { Limit } from "./limit";
+import { SUCCESS } from "./outcome";
 import type { Permit } from "./permit";
 import type { StreamWatch } from "./stream-watch";
 
 /** Returns an equal response, and ends its call now or with its body. */
 export function observeStream(response: Response, permit: Permit, limit: Limit): Response {
   limit.release();
+  limit.onEnd?.(SUCCESS);
   const source = response.status === 101 ? undefined : observableBody(response);
   if (!source) {
     permit.established();
     return response;
   }
   const watch = permit.watchStream();
-  return watch ? withBody(response, relay(source, watch, limit.signal), limit) : response;
+  return watch ? withBody(response, relay(source, watch, limit), limit) : response;
 }
 
-function relay(
-  source: ReadableStream<Uint8Array>,
-  watch: StreamWatch,
-  signal: AbortSignal,
-): ReadableStream<Uint8Array> {
+function relay(source: ReadableStream<Uint8Array>, watch: StreamWatch, limit: Limit): ReadableStream<Uint8Array> {
   const type = isByteStream(source) ? "bytes" : undefined;
   const reader = source.getReader();
   const start = (controller: Controller): void => {
     reader.closed.catch((error: unknown) => {
-      watch.end(!signal.aborted && isBreak(error) ? "broken" : "closed");
+      const isBroken = !limit.signal.aborted && isBreak(error);
+      const outcome = limit.signal.aborted ? outcomeOfAbort(limit.signal.reason) : outcomeOfError(error);
+      if (isBroken || outcome.result === "timeout") limit.onEnd?.(outcome);
+      watch.end(isBroken ? "broken" : "closed");
       controller.error(error);
     });
   };

@@ -44,7 +44,7 @@ for (const protocol of ["http", "https", "h2"]) {
 
   check("a 5xx retires its connection, within a budget that adapters share", 1, async (site, context) => {
     const advance = stopClock(context);
-    await repeat(3, () => site.get(429));
+    await repeat(3, () => site.get(404));
     assert.equal(site.sockets.length, 1);
     assert.equal(await repeat(8, () => site.get(500)), "00000000");
     await until(() => site.open() === 0);
@@ -147,7 +147,7 @@ for (const protocol of ["http", "https", "h2"]) {
       await until(() => site.open() <= 1);
     });
 
-  check("simultaneous calls spread or share a connection, and keep their tracing context", 3, async (site, context) => {
+  check("simultaneous first calls spread, and keep their tracing context", 3, async (site, context) => {
     const [span, traced, held] = [new AsyncLocalStorage(), [], []];
     const trace = ({ request }) => traced.push(request.origin + request.path === `${site.url}/${span.getStore()}`);
     subscribe("undici:request:create", trace);
@@ -155,7 +155,7 @@ for (const protocol of ["http", "https", "h2"]) {
     site.handle = (request, response, index) =>
       held.push(() => response.end(`${index}`)) === 24 && held.map((end) => end());
     const pods = await together(24, (index) => span.run(index, site.get, index));
-    assert.equal(new Set(pods).size, protocol === "h2" ? 1 : 3);
+    assert.equal(new Set(pods).size, 3);
     assert.deepEqual(traced, Array(24).fill(true));
   });
 

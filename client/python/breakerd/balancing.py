@@ -5,18 +5,19 @@ An adapter asks before each call, and closes a retired connection once its calls
 
 from __future__ import annotations
 
+import copy
 import functools
 import random
 from contextvars import ContextVar
 from time import monotonic
 from typing import Any, NamedTuple
 
-from .attempt_scope import OVERTAKEN
+from .attempt_scope import attempt_scope
 from .client import Client
 from .exchange import Exchange
 from .instances import InstanceCall
 from .permit import Call
-from .results import ABANDONED, CANCELLED, FAILURE, SUCCESS, TIMEOUT
+from .results import SUCCESS
 from .upstreams import Upstream
 from .weighing import Weighing
 
@@ -28,6 +29,19 @@ class Link:
         self.upstream, self.address = upstream, address
         self.expires_at = monotonic() + random.SystemRandom().uniform(AGE_MIN, AGE_MAX)
         self.is_retired = False
+        self._run: int | None = None  # Its bad calls in a row, or None before the first good or bad one.
+
+    def judge(self, outcome: int, kind: str | None, took_us: int) -> None:
+        """Notes the end of a call, and retires the connection after a bad one, within the limit."""
+        upstream, is_bad = self.upstream, self.upstream.is_bad(outcome, kind, took_us)
+        if outcome == SUCCESS:
+            upstream.note_success(took_us)
+        elif not is_bad or self.is_retired:
+            return
+        upstream.note_call(self._run, is_bad=is_bad)
+        self._run = (self._run or 0) + 1 if is_bad else 0
+        if is_bad and (upstream.spend_token() or upstream.spend_spare(self._run)):
+            self.is_retired = True
 
     def retire_with_token(self) -> None:
         """Retires the connection, unless too many have been retired recently."""
@@ -70,6 +84,7 @@ class Route:
         self.trail, self.detour = trail, detour
         self._client, self._exchange = client, exchange
         self.has_pool = False  # Whether the adapter has seen the request's pool.
+        self._scope = attempt_scope.get()
 
     def __enter__(self) -> Route:
         # A redirect passes its permit on.
@@ -98,16 +113,15 @@ class Route:
             link.is_retired = True
         elif weight is not None:
             link.retire_with_token()
-        self._exchange.permit._observer = _LinkCall(link, call)
-        if self.trail:
-            self.trail.note_link(link)
+        self._attribute(link, call)
 
     def use(self, link: Link) -> None:
         """Attributes the call to a new connection."""
-        call = None
-        if link.address and (weighing := self.weighing(link.upstream.addresses)):
-            call = weighing.begin(link.address)
-        self._exchange.permit._observer = _LinkCall(link, call)
+        weighing = self.weighing(link.upstream.addresses) if link.address else None
+        self._attribute(link, weighing.begin(link.address) if weighing and link.address else None)
+
+    def _attribute(self, link: Link, call: InstanceCall | None) -> None:
+        self._exchange.permit._observer, self._exchange.judge_link = _LinkCall(link, call), link.judge
         if self.trail:
             self.trail.note_link(link)
 
@@ -115,6 +129,10 @@ class Route:
         """Attributes the call to no connection."""
         if hasattr(self._exchange.permit, "_observer"):
             del self._exchange.permit._observer
+
+    def has_lost(self) -> bool:
+        """Returns whether the request belongs to an attempt of a repeatable call whose result is not used."""
+        return self._scope is not None and self._scope.lost_at > 0
 
     def warn_only_guarded(self, cause: str) -> None:
         """Logs once that the option has no effect."""
@@ -141,16 +159,7 @@ class _LinkCall:
     def ended(self, call: Call) -> None:
         if self._instance_call:
             self._instance_call.ended(call)
-        outcome, took_us, kind, upstream = call[0], call[1] or 0, call[2] or "", self._link.upstream
-        if outcome == SUCCESS:
-            upstream.note_success(took_us)
-        elif (
-            outcome == TIMEOUT
-            or (outcome == FAILURE and kind.startswith("http_5"))
-            or (outcome == CANCELLED and kind == OVERTAKEN)
-            or (outcome == ABANDONED and upstream.is_hang(took_us))
-        ):
-            self._link.retire_with_token()
+        self._link.judge(call[0], call[2], call[1] or 0)
 
 
 def extend(target: object, mixin: type) -> None:
@@ -162,7 +171,15 @@ def extend(target: object, mixin: type) -> None:
 
 @functools.lru_cache
 def _extended_class(kind: type, mixin: type) -> type:
-    return type(kind.__name__, (mixin, kind), {"__module__": kind.__module__, "_breakerd_base": kind})
+    members = {"__module__": kind.__module__, "_breakerd_base": kind, "__reduce_ex__": _reduce}
+    return type(kind.__name__, (mixin, kind), members)
+
+
+def _reduce(target: Any, _protocol: int) -> tuple[Any, ...]:
+    """Copies and pickles the object as one of its original class. urllib3's errors contain their connection."""
+    plain = object.__new__(target._breakerd_base)
+    vars(plain).update({name: value for name, value in vars(target).items() if not name.startswith("_breakerd")})
+    return copy.copy, (plain,)
 
 
 routing: ContextVar[Route | None] = ContextVar("breakerd_route", default=None)

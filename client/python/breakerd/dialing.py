@@ -14,7 +14,7 @@ from .balancing import Link, Route
 from .hosts import host_name
 from .instances import InstanceCall
 from .outcomes import NOT_MADE, TIMED_OUT, classes_of, of_error
-from .results import Outcome
+from .results import TIMEOUT, Outcome
 from .upstreams import Upstream
 
 T = TypeVar("T")
@@ -47,6 +47,13 @@ class Address(NamedTuple):
         return line
 
 
+class Limits(NamedTuple):
+    """The seconds that an attempt may take to connect, and then for its TLS handshake."""
+
+    tcp: float | None
+    tls: float | None
+
+
 class Dial:
     """The attempts to open one connection, given the answer of `getaddrinfo`. They may overlap."""
 
@@ -59,20 +66,46 @@ class Dial:
         # The answer may have changed since the first attempt.
         self._untried = [each for each in self._answer if not allowed or each.name in allowed] or self._answer[:]
         self._pending: dict[Address, tuple[float, InstanceCall | None]] = {}
+        self._cut: dict[Address, float] = {}  # The seconds after which `run` gave up on a pending attempt.
         self._previous: Address | None = None
-        self._timeout = math.inf if timeout is None else timeout
-        self._until = monotonic() + self._timeout
+        self._timeout = timeout
+        self._until = monotonic() + (math.inf if timeout is None else timeout)
 
-    def run(self, connect: Callable[[Address, float | None], T], errors: tuple[type[Exception], ...]) -> tuple[T, Link]:
-        """Tries one address after another, each for a part of the time. Raises the last one's error."""
-        while True:
-            address = self.begin()
-            try:
-                return connect(address, self._time_slice()), self.succeed(address)
-            except errors as error:
-                self.fail(address, error)
-                if is_tls_refusal(error) or not self.has_next():
-                    raise
+    def run(self, connect: Callable[[Address, Limits], T], errors: tuple[type[Exception], ...]) -> tuple[T, Link]:
+        """Tries one address after another. It fails only after an error of each, or an attempt with the whole timeout."""
+        whole = self._timeout or math.inf
+        patience = max(min(SLICE_MAX, whole / 3), 2 * self._upstream.connect_time)
+        try:
+            while True:
+                address, began = self.begin(), monotonic()
+                limits = self._limits(address, patience)
+                try:
+                    return connect(address, limits), self.succeed(address)
+                except errors as error:
+                    waited = monotonic() - began
+                    if limits.tcp != self._timeout and waited < whole and of_error(error)[0] == TIMEOUT:
+                        self._cut[address], patience = waited, 2 * patience
+                        continue
+                    self.fail(address, error)
+                    if is_tls_refusal(error) or waited >= whole or not (self.has_next() or self._cut):
+                        raise
+                    if not self.has_next():
+                        # The first address may only have been slow.
+                        self._untried, patience = [next(iter(self._cut))], math.inf
+                        del self._cut[self._untried[0]]
+                        self._end(self._untried[0], NOT_MADE)
+        finally:
+            self.abandon()
+
+    def _limits(self, address: Address, patience: float) -> Limits:
+        """Only one handshake is given up early, and not for a family that has failed to connect."""
+        whole = self._timeout or math.inf
+        if not self.has_next() or patience >= whole:
+            return Limits(self._timeout, self._timeout)
+        has_rival = self._upstream.family is None or any(each.family == address.family for each in self._untried)
+        if not has_rival or len(self._cut) > 1:
+            return Limits(patience, self._timeout)
+        return Limits(patience, min(max(patience, HANDSHAKE_MAX), whole) if self._cut else patience)
 
     def has_next(self) -> bool:
         """Returns whether an address and some time are left."""
@@ -81,6 +114,14 @@ class Dial:
     def time_left(self) -> float | None:
         """Returns the rest of the timeout in seconds."""
         return None if self._until == math.inf else max(self._until - monotonic(), SLICE_MIN)
+
+    def patience(self, least: float) -> float:
+        """Returns the seconds after which an attempt counts as silent, so that the next one should overlap it."""
+        return min(max(least, 2 * self._upstream.connect_time), (self.time_left() or math.inf) / 3)
+
+    def extra_patience(self, handshakes: int) -> float:
+        """Returns further seconds to wait. If two addresses are late in their handshakes, the service is probably busy."""
+        return min(BUSY_WAIT, (self.time_left() or math.inf) * 2 / 3) if handshakes > 1 and self._upstream.connect_time else 0
 
     def begin(self) -> Address:
         """Starts an attempt. It counts as a call in flight, which spreads simultaneous connections."""
@@ -100,9 +141,10 @@ class Dial:
         return address
 
     def succeed(self, address: Address) -> Link:
-        """Ends all attempts. Those that began earlier were silent."""
-        began, _ = self._pending[address]
-        self._end_all(silent_before=began)
+        """Ends all attempts. Those that have waited longer than this one were silent."""
+        self._upstream.connect_time = monotonic() - self._pending[address][0]
+        self._end(address, NOT_MADE)
+        self._end_all(self._upstream.connect_time)
         self._upstream.family, self._upstream.addresses = address.family, self._names(address.family)
         return Link(self._upstream, address.name)
 
@@ -117,11 +159,11 @@ class Dial:
         """Ends the attempts that are left, because the caller no longer waits."""
         if self._pending:
             self._upstream.family = None
-            self._end_all(silent_before=monotonic() - STAGGER)
+            self._end_all(STAGGER)
 
-    def _end_all(self, silent_before: float) -> None:
+    def _end_all(self, silence_min: float) -> None:
         for address, (began, _) in self._pending.copy().items():
-            self._end(address, TIMED_OUT if began < silent_before else NOT_MADE)
+            self._end(address, TIMED_OUT if self._cut.get(address, monotonic() - began) > silence_min else NOT_MADE)
 
     def _end(self, address: Address, outcome: Outcome, classes: tuple[str, ...] = ()) -> None:
         _, call = self._pending.pop(address)
@@ -138,13 +180,6 @@ class Dial:
     def _names(self, family: int) -> tuple[str, ...]:
         return tuple(address.name for address in self._answer if address.family == family)
 
-    def _time_slice(self) -> float | None:
-        """Halves the time. Equal parts would each be too short for a slow service with many addresses."""
-        left = self.time_left()
-        if not self._untried or (left is not None and left < self._timeout * LAST_SHARE):
-            return left
-        return SLICE_MAX if left is None else min(left / 2, SLICE_MAX)
-
 
 def is_tls_refusal(error: Exception) -> bool:
     """Returns whether either side has refused the handshake, as for a certificate. No other address may hide that."""
@@ -157,6 +192,7 @@ def is_unpatched(function: object, *packages: str) -> bool:
     return type(function) is FunctionType and function.__globals__.get("__name__", "").partition(".")[0] in packages
 
 
-STAGGER = 0.3  # Seconds between overlapping attempts, close to that of Happy Eyeballs.
+STAGGER = 0.3  # The least seconds between overlapping attempts, close to that of Happy Eyeballs.
+BUSY_WAIT = 3.0  # Seconds. That is enough for the handshakes of an overloaded server.
 SLICE_MIN, SLICE_MAX = 0.001, 2.0  # Seconds. Zero would make a socket non-blocking, and two allow for one lost SYN.
-LAST_SHARE = 0.2  # A smaller rest of the timeout is not split again, so at least four addresses are tried.
+HANDSHAKE_MAX = 10.0  # Seconds. Go and Node give no handshake more by default.

@@ -32,6 +32,7 @@ class Exchange:
     """An allowed request. The errors and the time of an upload's source are the caller's."""
 
     deadline = math.inf  # That of a synchronous second attempt, by `monotonic`.
+    judge_link: Callable[[int, str | None, int], None] | None = None  # Set if the connection is balanced.
 
     def __init__(self, permit: Permit, request: Any) -> None:
         self.begin(permit, request)
@@ -96,7 +97,7 @@ class Exchange:
         if self._stream is not None and status < 300:
             self._stream.respond()
         if 200 <= status < 300 and is_stream(status, headers) and (service := self.permit._service()):
-            return StreamBody(self.permit, service)
+            return StreamBody(self.permit, service, self.judge_link)
         return (Redirect if is_redirect(status, headers) else Reading).of_status(self.permit, status, headers)
 
     def _enter_source(self) -> None:

@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 import threading
+from collections.abc import Callable
 from time import monotonic
 
 from . import forks
-from .outcomes import is_lost_connection
+from .outcomes import is_lost_connection, of_error
 from .permit import Permit, Target
 from .reading import Reading
-from .results import FAILURE, SERVICE, Outcome
+from .results import FAILURE, SERVICE, TIMEOUT, Outcome
 from .timer import Timer
 
 EARLY, SILENCE_MAX = 5.0, 2.0  # Seconds to an early break: from the headers, and from the last data.
@@ -20,10 +21,12 @@ BROKEN: Outcome = (FAILURE, "stream_broken", SERVICE)
 class StreamBody(Reading):
     """The body of a successful response with a stream's media type. It is never in flight."""
 
-    __slots__ = ("_began", "_ending", "_heard_at", "_service")
+    __slots__ = ("_began", "_ending", "_heard_at", "_judge_link", "_service")
 
-    def __init__(self, permit: Permit, service: Target) -> None:
-        self._service = service
+    def __init__(
+        self, permit: Permit, service: Target, judge_link: Callable[[int, str | None, int], None] | None = None
+    ) -> None:
+        self._service, self._judge_link = service, judge_link
         self._began = self._heard_at = monotonic()
         self._ending = threading.Lock()
         super().__init__(permit, permit._took_us())
@@ -51,6 +54,9 @@ class StreamBody(Reading):
 
     def fail(self, error: BaseException, _outcome: Outcome | None = None) -> None:
         now = monotonic()
+        if self._judge_link and (is_lost_connection(error) or of_error(error)[0] == TIMEOUT):
+            # The call may have been reported as a success long ago.
+            self._judge_link(FAILURE, BROKEN[1], 0)
         if now - self._began >= EARLY:
             self.end()
         elif not is_lost_connection(error):

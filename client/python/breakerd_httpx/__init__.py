@@ -12,12 +12,11 @@ timeouts and the policy's applies until the response begins.
 
 `wait` replaces the client's: the seconds for which a request may wait for its permit. Its timeouts start after that.
 
-`balance` retires a connection after a 5xx or a timeout, when its address is an outlier, and after about a minute. If the
-name has several addresses, new connections follow their weights, and try another address if one fails. A silent one gets
-half of the remaining connect timeout, and at most 2 seconds; an async client starts the next attempt after 0.3 seconds.
-A cancelled call retires its connection if it has waited twice as long as the slowest recent successes. The option needs
-httpcore 1.0.3 or httpx2. With your own pool class, network backend, `uds` or `create_connection`, connections are only
-retired. A request through a proxy, a mock or a wrapper of the transport is only guarded. Each case is logged once.
+`balance` retires a connection after a failure, a 429 or a timeout, when its address is an outlier, and after about a minute.
+A cancelled call retires it if it has waited twice as long as the slowest recent successes. If the name has several addresses,
+new connections follow their weights, and try another address if one fails or is silent. With your own pool class, network
+backend, `uds` or `create_connection`, connections are only retired. A request is only guarded if it goes through a proxy, a
+mock or a wrapper of the transport, or if httpcore's private names differ from those of 1.0.3. Each case is logged once.
 
 `repeatable` implies `balance`, and gives a GET, HEAD or OPTIONS without a body one more attempt on another connection.
 `breakerd.repeatable` marks other requests. A synchronous client repeats after a failure other than a timeout, and an async
@@ -46,14 +45,15 @@ from breakerd.balancing import Detour, Route, Trail
 from breakerd.contender import NoRoomError
 from breakerd.exchange import Exchange, Gate, Source
 from breakerd.hosts import host_name
+from breakerd.internals import first_difference
+from breakerd.permit import NO_PERMIT
 from breakerd.reading import Reading
 from breakerd.redirects import Redirect, leading_to
 from breakerd.repeatable_request import RepeatableRequest
 from breakerd.request_marks import may_repeat
 from breakerd.waiting import checked_wait
 
-from .detours import DETOUR, has_room
-from .pools import balance_transport
+from .pools import DETOUR, balance_transport, has_room
 
 __all__ = ["AsyncBreakerTransport", "BreakerTransport", "RejectedConnectError", "guard", "host_of"]
 
@@ -84,6 +84,8 @@ def host_of(request: Any) -> str:
 
 _gate = Gate(host_of, RejectedConnectError)
 _BYTE_STREAMS = _classes("ByteStream")
+# A response of httpx is in a reference cycle, which must not keep a client connected until the next full collection.
+_CLOSED = Reading(NO_PERMIT)
 
 
 def guard(
@@ -111,9 +113,16 @@ def guard(
             transport._repeatable = transport._repeatable or repeatable
         return transport if is_guarded else guarded(client, transport, key, wait=wait, balance=balance, repeatable=repeatable)
 
-    # httpx has no public access to the transports it builds from its arguments and the environment.
+    _check_transports(owner)
     owner._transport = wrap(owner._transport)
     owner._mounts = {pattern: transport and wrap(transport) for pattern, transport in owner._mounts.items()}
+    return http
+
+
+def _check_transports(http: object, *needs: str) -> Any:
+    """httpx has no public access to the transports that it builds from its arguments and the environment."""
+    if missing := first_difference(http, "_transport", "_mounts", *needs):
+        raise TypeError(f"this httpx has no {missing}; pass a transport to BreakerTransport or AsyncBreakerTransport instead")
     return http
 
 
@@ -139,7 +148,10 @@ class _Transport:
         self._balance, self._repeatable = balance or repeatable, repeatable
         self._transport = transport
         libraries = _libraries if transport is None else ()
-        self._defaults = {library.Request: getattr(library, self._default_client)() for library in libraries}
+        self._defaults = {
+            library.Request: _check_transports(getattr(library, self._default_client)(), "_transport_for_url(url)")
+            for library in libraries
+        }
 
     def _chosen(self, request: Any) -> Any:
         for kind, http in self._defaults.items():
@@ -323,6 +335,7 @@ class _Body(*_classes("SyncByteStream")):  # type: ignore[misc]
     def close(self) -> None:
         """Ends the call. Closing early is not a failure."""
         self._reading.close()
+        self._reading = _CLOSED
         self._stream.close()
 
 
@@ -332,16 +345,18 @@ class _AsyncBody(*_classes("AsyncByteStream")):  # type: ignore[misc]
         self._reading = reading
 
     async def __aiter__(self) -> AsyncIterator[bytes]:
-        with self._reading:
+        reading = self._reading
+        with reading:
             async for piece in self._stream:
-                self._reading.pause()
+                reading.pause()
                 yield piece
-                self._reading.resume()
-        self._reading.end()
+                reading.resume()
+        reading.end()
 
     async def aclose(self) -> None:
         """Ends the call. Closing early is not a failure."""
         self._reading.close()
+        self._reading = _CLOSED
         await self._stream.aclose()
 
 

@@ -3,11 +3,9 @@
 from __future__ import annotations
 
 import ipaddress
-import math
 import socket
 import sys
 from contextlib import suppress
-from time import monotonic
 from typing import Any
 
 import anyio
@@ -23,6 +21,7 @@ class AsyncDialer(Dialer):
     """Starts the next attempt when the last one has failed or is silent. The first to connect wins."""
 
     _result: tuple[Any, Link] | Exception
+    _failure: anyio.Event
 
     async def connect(self) -> tuple[Any, Link]:
         """Returns the stream with its link."""
@@ -34,15 +33,16 @@ class AsyncDialer(Dialer):
 
     async def _dial(self) -> tuple[Any, Link]:
         dial, backends = await self._resolve(), dict[str | None, _Backend]()
-        stagger = min(STAGGER, (dial.time_left() or math.inf) / 2)
         try:
             async with anyio.create_task_group() as tasks:
                 while not backends or (dial.has_next() and not tasks.cancel_scope.cancel_called):
-                    backend = _Backend(self._backend, dial.begin())
+                    backend, self._failure = _Backend(self._backend, dial.begin()), anyio.Event()
                     backends[backend.address.name] = backend
                     tasks.start_soon(self._attempt, dial, backend, tasks.cancel_scope)
-                    with anyio.move_on_after(stagger):
-                        await backend.failed.wait()
+                    with anyio.move_on_after(dial.patience(STAGGER)):
+                        await self._failure.wait()
+                    with anyio.move_on_after(dial.extra_patience(sum(each.is_in_handshake for each in backends.values()))):
+                        await self._failure.wait()
             if isinstance(self._result, Exception):
                 raise self._result
             del backends[self._result[1].address]
@@ -55,10 +55,10 @@ class AsyncDialer(Dialer):
                     await stream.aclose()
 
     async def _resolve(self) -> Dial:
-        timeout, began = self._timeouts.get("connect"), monotonic()
+        timeout = self._timeouts.get("connect")
         with as_in_httpcore(self._core), anyio.fail_after(timeout):
             answer = _literal(*self._name) or await anyio.getaddrinfo(*self._name, type=socket.SOCK_STREAM)
-            return Dial(self._route, self._route.upstream(*self._name), answer, timeout and timeout - (monotonic() - began))
+            return Dial(self._route, self._route.upstream(*self._name), answer, timeout)
 
     async def _attempt(self, dial: Dial, backend: _Backend, race: anyio.CancelScope) -> None:
         """Stores an error instead of raising it, because the task group would wrap it."""
@@ -72,7 +72,8 @@ class AsyncDialer(Dialer):
                 dial.fail(backend.address, error)
             if not is_of_address or is_tls_refusal(error):
                 race.cancel()
-            backend.failed.set()
+            backend.is_in_handshake = False
+            self._failure.set()
         else:
             if not race.cancel_called:
                 self._result = (stream, dial.succeed(backend.address))
@@ -82,7 +83,7 @@ class AsyncDialer(Dialer):
         core, trio = self._core, sys.modules.get("trio")
         kind = core.TrioBackend if loops.is_trio() else core.AnyIOBackend
         return (
-            type(self._backend) in (kind, core._backends.auto.AutoBackend)
+            (self._is_auto_backend or type(self._backend) is kind)
             and is_unpatched(kind.connect_tcp, core.__name__)
             and is_unpatched(trio.open_tcp_stream if trio and loops.is_trio() else anyio.connect_tcp, "anyio", "trio")
         )
@@ -92,10 +93,11 @@ class _Backend:
     def __init__(self, default: Any, address: Address) -> None:
         self._default, self.address = default, address
         self.stream: Any = None
-        self.failed = anyio.Event()
+        self.is_in_handshake = False
 
     async def connect_tcp(self, **options: Any) -> Any:
         self.stream = await self._default.connect_tcp(**{**options, "host": self.address.sockaddr[0]})
+        self.is_in_handshake = True
         return self.stream
 
 

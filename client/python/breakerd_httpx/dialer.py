@@ -13,7 +13,16 @@ from contextlib import contextmanager, suppress
 from typing import Any
 
 from breakerd.balancing import Link, Route
-from breakerd.dialing import Address, Dial, is_unpatched
+from breakerd.dialing import Address, Dial, Limits, is_unpatched
+from breakerd.internals import first_difference
+
+
+def missing_for_dialer(core: Any, connection: object) -> str | None:
+    """Returns a private name that differs in this httpcore."""
+    connect_tcp = "SyncBackend.connect_tcp(host, port, timeout, local_address, socket_options)"
+    return first_difference(connection, "_connect(request)", "_network_backend", "_retries", "_uds") or first_difference(
+        core, connect_tcp, "_backends.sync.SyncStream(sock)", "_backends.auto.AutoBackend"
+    )
 
 
 class Dialer:
@@ -23,6 +32,7 @@ class Dialer:
         usage = connection._usage
         self._connection, self._request, self._route = connection, request, route
         self._core, self._backend = usage.core, connection._network_backend
+        self._is_auto_backend = type(self._backend) is self._core._backends.auto.AutoBackend
         self._name: tuple[str, int] = (usage.host, usage.port)
         self._timeouts = request.extensions.get("timeout", {})
         self._errors = (self._core.ConnectError, self._core.ConnectTimeout)
@@ -53,7 +63,7 @@ class Dialer:
         connection, request = copy.copy(self._connection), copy.copy(self._request)
         connection._network_backend, connection._retries = backend, 0
         request.extensions = {**request.extensions, "timeout": {**self._timeouts, "connect": timeout}}
-        return connection._breakerd_base._connect(connection, request)
+        return self._connection._breakerd_base._connect(connection, request)
 
 
 class SyncDialer(Dialer):
@@ -71,7 +81,10 @@ class SyncDialer(Dialer):
         with as_in_httpcore(self._core):
             answer = socket.getaddrinfo(*self._name, 0, socket.SOCK_STREAM)
             dial = Dial(self._route, self._route.upstream(*self._name), answer, self._timeouts.get("connect"))
-        return dial.run(lambda address, timeout: self._connect_through(_Backend(self._core, address), timeout), self._errors)
+        return dial.run(self._connect_to, self._errors)
+
+    def _connect_to(self, address: Address, limits: Limits) -> Any:
+        return self._connect_through(_Backend(self._core, address, limits.tcp), limits.tls)
 
     def _has_default_backend(self) -> bool:
         is_default = type(self._backend) is self._core.SyncBackend
@@ -79,13 +92,13 @@ class SyncDialer(Dialer):
 
 
 class _Backend:
-    def __init__(self, core: Any, address: Address) -> None:
-        self._core, self._address = core, address
+    def __init__(self, core: Any, address: Address, timeout: float | None) -> None:
+        self._core, self._address, self._timeout = core, address, timeout
 
-    def connect_tcp(self, timeout: float | None, local_address: str | None, socket_options: Any, **_name: object) -> Any:
+    def connect_tcp(self, local_address: str | None, socket_options: Any, **_name_and_timeout: object) -> Any:
         options = (*(socket_options or ()), (socket.IPPROTO_TCP, socket.TCP_NODELAY, 1))
         with as_in_httpcore(self._core):
-            line = self._address.connect(timeout, local_address and (local_address, 0), options)
+            line = self._address.connect(self._timeout, local_address and (local_address, 0), options)
         return self._core._backends.sync.SyncStream(line)
 
 

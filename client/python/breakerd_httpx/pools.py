@@ -2,14 +2,25 @@
 
 from __future__ import annotations
 
+import functools
 import sys
+from contextlib import suppress
+from operator import attrgetter
 from typing import Any
 
-from breakerd.balancing import Route, extend, routing
+from breakerd.balancing import Detour, Route, Trail, extend, routing
+from breakerd.internals import first_difference
 
-from .detours import assign_detours
-from .dialer import SyncDialer
+from .dialer import SyncDialer, missing_for_dialer
+from .quick_start import Converted, with_quick_start
 from .usage import AsyncBody, Body, Usage
+
+DETOUR = "breakerd_detour"  # The extension of a second attempt's request.
+POOL_NEEDS = (
+    *("_assign_requests_to_connections()", "create_connection(origin)"),
+    *("_connections", "_max_connections", "_optional_thread_lock", "_requests"),
+)
+STREAM_WINDOW, WINDOW_AMPLE = 2**24 + 2**16, 2**30  # Bytes. httpcore lets a server send the first on each stream.
 
 _Mixin: Any = object  # The real base is a class of either library.
 
@@ -23,15 +34,20 @@ def balance_transport(transport: object, route: Route) -> None:
         route.trail.pool = pool
 
 
+def has_room(trail: Trail, detour: Detour) -> bool:
+    """Returns whether a second attempt would get a connection at once. An unknown pool shows that only when it is asked."""
+    return trail.pool is None or bool(trail.pool._has_room_for(detour))
+
+
 def _extend_pool(pool: Any, route: Route) -> None:
     if (core := _library_of(pool)) is None:
         route.warn_only_guarded("the transport is not an HTTPTransport or AsyncHTTPTransport")
-    elif not hasattr(pool, "_assign_requests_to_connections"):
-        route.warn_only_guarded("it needs httpcore 1.0.3 or later")
     elif getattr(pool, "_proxy", None) or isinstance(
         pool, (core.HTTPProxy, core.AsyncHTTPProxy, core.SOCKSProxy, core.AsyncSOCKSProxy)
     ):
         route.warn_only_guarded("the request goes through a proxy")
+    elif missing := _missing_in(core, pool):
+        route.warn_only_guarded(f"this {core.__name__} has no {missing} as in httpcore 1.0.3")
     else:
         for connection in pool.connections:
             # The calls of a busy connection cannot be counted.
@@ -40,17 +56,77 @@ def _extend_pool(pool: Any, route: Route) -> None:
         extend(pool, _Pool)
 
 
+def _missing_in(core: Any, pool: object) -> str | None:
+    is_sync = isinstance(pool, core.ConnectionPool)
+    queued = "_sync.connection_pool.PoolRequest" if is_sync else "_async.connection_pool.AsyncPoolRequest"
+    sample = (core.HTTPConnection if is_sync else core.AsyncHTTPConnection)(core.Origin(b"http", b"localhost", 80))
+    return (
+        first_difference(pool, *POOL_NEEDS)
+        or first_difference(core, f"{queued}(request)", f"{queued}.is_queued()", f"{queued}.assign_to_connection(connection)")
+        or first_difference(attrgetter(queued)(core)(None), "request", "connection")
+        or first_difference(sample, "_connection", "_origin")
+        or missing_for_dialer(core, sample)
+    )
+
+
 class _Pool(_Mixin):  # type: ignore[misc]
     _has_detours = False
 
     def _assign_requests_to_connections(self) -> Any:
-        closing = assign_detours(self, _library_of(self)) if self._has_detours else []
+        closing = self._assign_detours() if self._has_detours else []
         return closing + super()._assign_requests_to_connections()
 
     def create_connection(self, origin: object) -> Any:
         connection = super().create_connection(origin)
         _adopt(connection, self)
         return connection
+
+    def is_full(self) -> bool:
+        """Returns whether it may open no further connection."""
+        return bool(len(self._connections) >= self._max_connections)
+
+    def _has_room_for(self, detour: Detour) -> bool:
+        with self._optional_thread_lock:
+            self._has_detours = True
+            if any(request.is_queued() for request in self._requests):
+                return False
+            return not self.is_full() or any(each.is_idle() or _suits(each, detour) for each in self._unreserved())
+
+    def _assign_detours(self) -> list[Any]:
+        """Keeps second attempts from the first available connection. Returns the idle connections that have made room."""
+        closing, is_behind_others = [], False
+        for queued in [request for request in self._requests if request.is_queued()]:
+            detour, origin = queued.request.extensions.get(DETOUR), queued.request.url.origin
+            if detour is None:
+                is_behind_others = True
+                continue
+            free = [] if is_behind_others else self._unreserved()
+            connection = next((each for each in free if each.can_handle_request(origin) and _suits(each, detour)), None)
+            if connection is None:
+                if self.is_full() and (idle := next((each for each in free if each.is_idle()), None)):
+                    self._connections.remove(idle)
+                    closing.append(idle)
+                if not self.is_full():
+                    self._connections.append(connection := self.create_connection(origin))
+            queued.assign_to_connection(connection or _NoConnection(_library_of(self)))
+        return closing
+
+    def _unreserved(self) -> list[Any]:
+        """Leaves out the idle connections that another request is about to use."""
+        assigned = {request.connection for request in self._requests}
+        return [each for each in self._connections if not (each.is_idle() and each in assigned)]
+
+
+class _NoConnection:
+    """Fails a second attempt that would have to wait."""
+
+    def __init__(self, core: Any) -> None:
+        self._core = core
+
+    def handle_request(self, _request: object) -> None:
+        raise self._core.PoolTimeout
+
+    handle_async_request = handle_request
 
 
 class _Connection(_Mixin):  # type: ignore[misc]
@@ -68,13 +144,13 @@ class _Connection(_Mixin):  # type: ignore[misc]
 
 class _SyncConnection(_Connection):
     def handle_request(self, request: object) -> Any:
-        call = self._usage.begin(self)
+        call = self._usage.begin(self, is_open=self._connection is not None)
         try:
             response = super().handle_request(request)
         except BaseException as error:
-            self._usage.fail(call, error)
+            self._usage.end(call, error)
             raise
-        response.stream = Body(response.stream, self._usage, call)
+        response.stream = Body(response.stream, functools.partial(self._usage.end, call))
         return response
 
     def _connect(self, request: object) -> Any:
@@ -85,14 +161,16 @@ class _SyncConnection(_Connection):
 
 
 class _AsyncConnection(_Connection):
+    _connection: Any = Converted(with_quick_start)
+
     async def handle_async_request(self, request: object) -> Any:
-        call = self._usage.begin(self)
+        call = self._usage.begin(self, is_open=self._connection is not None)
         try:
             response = await super().handle_async_request(request)
         except BaseException as error:
-            self._usage.fail(call, error)
+            self._end_call(call, error)
             raise
-        response.stream = AsyncBody(response.stream, self._usage, call)
+        response.stream = AsyncBody(response.stream, functools.partial(self._end_call, call))
         return response
 
     async def _connect(self, request: object) -> Any:
@@ -104,11 +182,30 @@ class _AsyncConnection(_Connection):
         self._usage.opened(link)
         return stream
 
+    def _end_call(self, call: object, error: BaseException | None = None) -> None:
+        """httpcore leaves the HTTP/2 stream of a lost attempt open, and never returns the window that its answer uses.
 
-def _adopt(connection: Any, pool: object) -> None:
+        Resetting it would be worse: h2 answers each late frame with another reset, until the server ends the connection.
+        """
+        route, link = self._usage.end(call, error), self._usage.link
+        if route and link and route.has_lost() and isinstance(self._connection, self._usage.core.AsyncHTTP2Connection):
+            link.retire_with_token()
+            # The connection may have closed.
+            with suppress(Exception):
+                state = self._connection._h2_state
+                if state.inbound_flow_control_window < WINDOW_AMPLE:
+                    state.increment_flow_control_window(STREAM_WINDOW)
+
+
+def _suits(connection: Any, detour: Detour) -> bool:
+    link = connection._usage.link if hasattr(connection, "_usage") else None
+    return link is not None and detour.accepts(link) and connection.is_available() and not connection.has_expired()
+
+
+def _adopt(connection: Any, pool: Any) -> None:
     core = _library_of(pool)
     if isinstance(connection, (core.HTTPConnection, core.AsyncHTTPConnection)):
-        vars(connection).setdefault("_usage", Usage(core, pool, connection._origin))
+        vars(connection).setdefault("_usage", Usage(core, pool, pool._optional_thread_lock, connection._origin))
         extend(connection, _SyncConnection if isinstance(connection, core.HTTPConnection) else _AsyncConnection)
     elif route := routing.get():
         route.warn_only_guarded("the pool's connections are not those of httpcore")

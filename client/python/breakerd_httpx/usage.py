@@ -7,6 +7,7 @@ The count changes only under the pool's lock, or the pool could close a connecti
 from __future__ import annotations
 
 import weakref
+from collections.abc import Callable
 from typing import Any
 
 from breakerd.balancing import Link, Route, routing
@@ -15,17 +16,16 @@ from breakerd.balancing import Link, Route, routing
 class Usage:
     """The calls of one connection. Those of a client without `balance`, which may share the transport, have no route."""
 
-    def __init__(self, core: Any, pool: Any, origin: Any) -> None:
+    def __init__(self, core: Any, pool: Any, lock: Any, origin: Any) -> None:
         self.core, self.pool = core, weakref.proxy(pool)
         self.host: str = origin.host.decode("ascii")
         self.port: int = origin.port
         self.calls: dict[object, Route | None] = {}
         self.link: Link | None = None
-        self._lock = pool._optional_thread_lock
+        self._lock = lock
 
-    def begin(self, connection: Any) -> object:
+    def begin(self, connection: object, *, is_open: bool) -> object:
         """Returns the key of a new call, or raises the error at which the pool takes another connection."""
-        is_open = connection._connection is not None
         route, link, call = routing.get(), self.link, object()
         if route and link:
             route.reuse(link)
@@ -48,23 +48,19 @@ class Usage:
             for route in filter(None, self.calls.copy().values()):
                 route.use(link)
 
-    def end(self, call: object) -> Route | None:
+    def end(self, call: object, error: BaseException | None = None) -> Route | None:
         """Ends a call, and returns its route."""
         with self._lock:
-            return self.calls.pop(call, None)
-
-    def fail(self, call: object, error: BaseException) -> None:
-        """Ends a call without a response."""
-        if (route := self.end(call)) and isinstance(error, self.core.ConnectionNotAvailable):
+            route = self.calls.pop(call, None)
+        if route and isinstance(error, self.core.ConnectionNotAvailable):
             route.leave()
+        return route
 
     def takes_calls(self) -> bool:
         """A retired connection does while it is busy and cannot be replaced. Calls would time out behind a long stream."""
         if self.link is None or not self.link.is_retired:
             return True
-        connections = self.pool.connections
-        is_full = len(connections) >= self.pool._max_connections and not any(each.is_idle() for each in connections)
-        return is_full and bool(self.calls)
+        return bool(self.calls) and self.pool.is_full() and not any(each.is_idle() for each in self.pool.connections)
 
     def is_drained(self) -> bool:
         """Returns whether the connection is retired and has no calls. It then never gets another."""
@@ -72,8 +68,8 @@ class Usage:
 
 
 class _Body:
-    def __init__(self, stream: Any, usage: Usage, call: object) -> None:
-        self._stream, self._usage, self._call = stream, usage, call
+    def __init__(self, stream: Any, end_call: Callable[[], object]) -> None:
+        self._stream, self._end_call = stream, end_call
 
 
 class Body(_Body):
@@ -86,7 +82,7 @@ class Body(_Body):
         try:
             self._stream.close()
         finally:
-            self._usage.end(self._call)
+            self._end_call()
 
 
 class AsyncBody(_Body):
@@ -99,4 +95,4 @@ class AsyncBody(_Body):
         try:
             await self._stream.aclose()
         finally:
-            self._usage.end(self._call)
+            self._end_call()

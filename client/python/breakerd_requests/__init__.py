@@ -14,10 +14,10 @@ service's share of the workers. `pool_full`, `calls_overdue` and an operator's r
 
 `wait` replaces the client's: the seconds for which a request may wait for its permit. Its timeouts start after that.
 
-`balance` retires a connection after a 5xx or a timeout, when its address is an outlier, and after about a minute. If the
-name has several addresses, new connections follow their weights, and try another address if one fails. A silent one gets
-half of the remaining connect timeout, and at most 2 seconds. It needs urllib3 2. With your own pool class, connection class
-or `create_connection`, connections are only retired. A request through a proxy is only guarded. Each case is logged once.
+`balance` retires a connection after a failure, a 429 or a timeout, when its address is an outlier, and after about a minute.
+If the name has several addresses, new connections follow their weights, and try another address if one fails or is silent.
+With your own pool class, connection class or `create_connection`, connections are only retired. A request is only guarded if
+it goes through a proxy, or if urllib3's private names differ from those of version 2. Each case is logged once.
 
 `repeatable` implies `balance`, and gives a GET, HEAD or OPTIONS without a body one more attempt on another connection.
 `breakerd.repeatable` marks other requests. That attempt follows a failure other than a timeout, after any `max_retries`,

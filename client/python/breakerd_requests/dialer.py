@@ -14,7 +14,17 @@ from urllib3.connection import HTTPConnection, HTTPSConnection
 from urllib3.util import connection as sockets
 
 from breakerd.balancing import Link, routing
-from breakerd.dialing import Address, Dial, is_unpatched
+from breakerd.dialing import Address, Dial, Limits, is_unpatched
+from breakerd.internals import first_difference
+
+
+def missing_for_dialer() -> str | None:
+    """Returns a private name that differs in this urllib3."""
+    needs = ("connect()", "_new_conn()", "_dns_host", "is_closed", "sock", "source_address", "socket_options")
+    functions = ("exceptions.NameResolutionError(host, conn, reason)", "util.connection.allowed_gai_family()")
+    return first_difference(HTTPConnection("localhost"), *needs) or first_difference(
+        urllib3, *functions, "util.connection.create_connection", "connection.HTTPSConnection.connect()"
+    )
 
 
 def has_default_dialer(pool: Any, connection: Any) -> bool:
@@ -33,7 +43,7 @@ class Dialer(HTTPConnection):
 
     timeout: float | None
     _breakerd_link: Link | None
-    _attempt: tuple[Address, float | None] | None = None
+    _breakerd_attempt: tuple[Address, Limits] | None = None
 
     def connect(self) -> None:
         route = routing.get()
@@ -47,8 +57,8 @@ class Dialer(HTTPConnection):
         self.sock.settimeout(self.timeout)
         route.use(self._breakerd_link)
 
-    def _connect_to(self, address: Address, timeout: float | None) -> None:
-        self._attempt = (address, timeout)
+    def _connect_to(self, address: Address, limits: Limits) -> None:
+        self._breakerd_attempt = (address, limits)
         try:
             super().connect()
         except BaseException:
@@ -58,14 +68,15 @@ class Dialer(HTTPConnection):
                 self.sock = None
             raise
         finally:
-            self._attempt = None
+            self._breakerd_attempt = None
 
     def _new_conn(self) -> socket.socket:
-        if self._attempt is None:
+        if self._breakerd_attempt is None:
             return super()._new_conn()
-        address, timeout = self._attempt
+        address, limits = self._breakerd_attempt
         with self._as_in_urllib3():
-            line = address.connect(timeout, self.source_address, self.socket_options)
+            line = address.connect(limits.tcp, self.source_address, self.socket_options)
+        line.settimeout(limits.tls)
         sys.audit("http.client.connect", self, self.host, self.port)
         return line
 

@@ -7,8 +7,11 @@ from typing import Any
 import urllib3
 
 from breakerd.balancing import Detour, Link, Route, Trail, extend, routing
+from breakerd.internals import first_difference
 
-from .dialer import Dialer, has_default_dialer
+from .dialer import Dialer, has_default_dialer, missing_for_dialer
+
+POOL_NEEDS = ("_get_conn(timeout)", "_put_conn(conn)", "_make_request(conn, ...)", "block", "conn_kw", "pool", "proxy")
 
 
 def balance_pool(pool: object, route: Route) -> None:
@@ -18,10 +21,10 @@ def balance_pool(pool: object, route: Route) -> None:
         route.trail.pool = pool
     if isinstance(pool, _Pool):
         return
-    if urllib3.__version__.startswith("1."):  # type: ignore[attr-defined]
-        route.warn_only_guarded("it needs urllib3 2 or later")
-    elif not isinstance(pool, urllib3.HTTPConnectionPool):
+    if not isinstance(pool, urllib3.HTTPConnectionPool):
         route.warn_only_guarded("the pool is not one of urllib3")
+    elif missing := first_difference(pool, *POOL_NEEDS) or missing_for_dialer():
+        route.warn_only_guarded(f"this urllib3 has no {missing} as in version 2")
     elif pool.proxy is not None or "_socks_options" in pool.conn_kw:
         route.warn_only_guarded("the request goes through a proxy")
     else:

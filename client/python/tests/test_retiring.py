@@ -19,9 +19,9 @@ from .stage import wait_for
 
 
 class Retiring:
-    def test_only_a_5xx_retires_and_its_body_is_readable(self):
-        self.assertEqual(self.connections(self.caller(), 200, 404, 429, 500, 302, 503), [0, 0, 0, 0, 1, 1])
-        wait_for("both connections to close", lambda: not self.pods.open)
+    def test_a_5xx_or_429_retires_and_its_body_is_readable(self):
+        self.assertEqual(self.connections(self.caller(), 200, 404, 429, 500, 302, 503), [0, 0, 0, 1, 2, 2])
+        wait_for("all connections to close", lambda: not self.pods.open)
         self.assertEqual(len(self.fake.outcomes(self.name)), 6)
 
     def test_nothing_is_retired_without_the_option(self):

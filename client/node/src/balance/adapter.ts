@@ -53,7 +53,6 @@ function routeToPools(factory: ClientFactory): Interceptor {
     let pool = pools.get(key);
     if (!pool) {
       pool = new OriginPool(
-        origin,
         (changes) => factory(origin, { allowH2, connect: tls, ...changes }),
         pools.delete.bind(pools, key),
       );

@@ -1,13 +1,15 @@
 // One fetch with the option `balance`, from its first request to its outcome.
 
+import { performance } from "node:perf_hooks";
 import type { SecureContextOptions } from "node:tls";
 
 import { Balancer } from "../choose/balancer";
-import { CANCELLED, type Outcome, outcomeOfStatus } from "../outcome";
+import { CANCELLED, isFailure, type Outcome, outcomeOfStatus } from "../outcome";
 import { type Agent, enclosingPermit, type Permit } from "../permit";
 import { alternativesAmong, beginAt } from "./addresses";
 import type { HttpConnection } from "./connection";
 import type { Dialer, DialingCall } from "./dialer";
+import { OVERTAKEN, upstreamOf } from "./upstream";
 
 /** What the calls of one guarded fetch share. */
 export interface Adapter {
@@ -33,6 +35,9 @@ export class BalancedCall implements DialingCall {
   private connection: HttpConnection | undefined;
   /** That of the current request, or zero. */
   private status = 0;
+  private sentAt = 0;
+  private answerMs = 0;
+  private result: Outcome["result"] | undefined;
 
   constructor(
     readonly adapter: Adapter,
@@ -51,8 +56,9 @@ export class BalancedCall implements DialingCall {
     return permit ? byPermit.get(permit) : undefined;
   }
 
-  get user(): HttpConnection["user"] {
-    return { agent: this.adapter.agent, origin: this.origin };
+  /** Is read once for each new connection. */
+  get user(): NonNullable<HttpConnection["user"]> {
+    return { upstream: upstreamOf(this.adapter.agent, this.origin, performance.now()), origin: this.origin };
   }
 
   /** The addresses of another origin, and those inside the application's own choice, are not the service's instances. */
@@ -115,6 +121,7 @@ export class BalancedCall implements DialingCall {
 
   sent(connection: HttpConnection): void {
     this.connection = connection;
+    this.sentAt = performance.now();
     connection.user ??= this.user;
     const { adapter, permit } = this;
     const { pooled } = connection;
@@ -131,15 +138,25 @@ export class BalancedCall implements DialingCall {
 
   responded(status: number): void {
     this.status = status;
+    this.answerMs = performance.now() - this.sentAt;
     // The time of the body also depends on its reader.
     this.permit.choice?.rest("timed");
   }
 
-  end({ result }: Outcome): void {
-    if (result === "success" && !this.connection) this.adapter.warnOnce(UNSEEN);
-    const hasHung = result === "timeout" || (result !== "success" && this.permit.contender?.isOvertaken);
-    // With HTTP/1.1, undici closes the connection of an aborted request.
-    if (hasHung && this.connection?.isMultiplexed && this.connection.pooled) this.connection.retireWithinBudget();
+  /** Only the first end counts, but a stream may still fail after its success. */
+  end(outcome: Outcome): void {
+    if (this.result && !(this.result === "success" && isFailure(outcome))) return;
+    this.result = outcome.result;
+    const { connection } = this;
+    if (outcome.result === "success") {
+      if (!connection) this.adapter.warnOnce(UNSEEN);
+      connection?.judge(outcome, this.answerMs);
+    } else if (connection?.isMultiplexed && connection.pooled && !isFailure(outcomeOfStatus(this.status))) {
+      // An error status has been judged. With HTTP/1.1, undici closes the connection of any other bad call.
+      const { contender } = this.permit;
+      if (contender?.isOvertaken) connection.judge(OVERTAKEN);
+      else if (!contender?.hasLost) connection.judge(outcome, performance.now() - this.sentAt);
+    }
   }
 
   /** Ends a request that another one follows. The permit reports the last. */

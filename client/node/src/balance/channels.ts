@@ -3,6 +3,7 @@
 import { subscribe } from "node:diagnostics_channel";
 import type { Socket } from "node:net";
 
+import { isFailure, outcomeOfStatus } from "../outcome";
 import { text } from "../shape";
 import { BalancedCall } from "./call";
 import { HttpConnection } from "./connection";
@@ -66,7 +67,9 @@ function onSend(message: unknown): void {
 function onResponse(message: unknown): void {
   const { request, response } = message as Message;
   if (response.statusCode >= 200) calls.get(request)?.responded(response.statusCode);
-  if (response.statusCode >= 500) connections.get(request)?.retireWithinBudget();
+  // The connection must be retired before it is free. A request that has waited in a queue has no call.
+  const outcome = outcomeOfStatus(response.statusCode);
+  if (isFailure(outcome)) connections.get(request)?.judge(outcome);
 }
 
 function onEnd(message: unknown): void {

@@ -3,10 +3,10 @@
 import type { Socket } from "node:net";
 import { performance } from "node:perf_hooks";
 
-import type { Agent } from "../permit";
+import type { Outcome } from "../outcome";
 import { property } from "../shape";
-import { takeToken } from "./budget";
 import type { Dialer } from "./dialer";
+import type { History, Upstream } from "./upstream";
 
 /** New instances get calls within about a minute. The jitter keeps a pool from reconnecting all at once. */
 const AGE_MIN_MS = 50_000;
@@ -25,9 +25,10 @@ export class HttpConnection {
   readonly isMultiplexed: boolean;
   inFlight = 0;
   /** Set once a call with the option `balance` has used its pool. Other connections are never retired. */
-  user: { readonly agent: Agent; readonly origin: string } | undefined;
+  user: { readonly upstream: Upstream; readonly origin: string } | undefined;
   /** Undefined if the application's own dispatcher has opened it. */
   pooled: Pooled | undefined;
+  private readonly history: History = {};
   private retiresAt = performance.now() + AGE_MIN_MS + Math.random() * AGE_JITTER_MS;
 
   private constructor(readonly socket: Socket) {
@@ -50,7 +51,14 @@ export class HttpConnection {
 
   retireWithinBudget(): void {
     const now = performance.now();
-    if (this.user && !this.isRetired(now) && takeToken(this.user.agent, this.user.origin, now)) this.retire();
+    if (!this.isRetired(now) && this.user?.upstream.takeToken(now)) this.retire();
+  }
+
+  /** Notes the end of a call, and retires the connection after a bad one, within the budget. */
+  judge(outcome: Outcome, tookMs = 0): void {
+    const now = performance.now();
+    if (this.isRetired(now) && outcome.result !== "success") return;
+    if (this.user?.upstream.judge(this.history, outcome, tookMs, now)) this.retire();
   }
 
   /** undici has not written the next request yet. It sends that on a new connection if it finds this one closed. */

@@ -6,9 +6,14 @@ import { performance } from "node:perf_hooks";
 
 import type { Balancer } from "../choose/balancer";
 import type { Instance } from "../choose/instances";
+import { clearTimeout, setTimeout } from "../timers";
 import { beginAt, pickAddress } from "./addresses";
-import { type Connected, Race } from "./race";
+import { type Connected, Race, TIMED_OUT } from "./race";
 import type { Connector, Target } from "./undici";
+import type { Upstream } from "./upstream";
+
+/** That of fetch, which includes the lookup. */
+const CONNECT_TIMEOUT_MS = 10_000;
 
 /** The addresses of a name, by their instance names. */
 type Answer = ReadonlyMap<string, dns.LookupAddress>;
@@ -27,23 +32,45 @@ export class Dialer {
   offered: readonly string[] = [];
   private family: number | undefined;
 
-  constructor(private readonly connector: Connector) {}
+  constructor(
+    private readonly connector: Connector,
+    private readonly timeoutMs = CONNECT_TIMEOUT_MS,
+  ) {}
 
-  async dial(target: Target, call: DialingCall): Promise<Connected> {
+  async dial(target: Target, call: DialingCall, upstream: Upstream): Promise<Connected> {
+    let timer: NodeJS.Timeout | undefined;
+    const expiry = new Promise<never>((_, reject) => {
+      timer = setTimeout(() => {
+        reject(timeoutError(target, this.timeoutMs));
+      }, this.timeoutMs);
+    });
+    try {
+      return await this.connect(target, await Promise.race([resolve(target), expiry]), call, upstream, expiry);
+    } finally {
+      clearTimeout(timer);
+    }
+  }
+
+  private async connect(
+    target: Target,
+    answer: Answer,
+    call: DialingCall,
+    upstream: Upstream,
+    expiry: Promise<never>,
+  ): Promise<Connected> {
     const balancer = call.balancer.bind(call);
-    const answer = await resolve(target);
     const [preferred, others] = this.split(answer);
     const choices = Math.max(preferred.length, others.length);
     if (choices > 1) await balancer().feed?.request(choices);
     const busy: Instance[] = [];
-    const race = new Race(this.order(call.narrow(preferred), others, balancer), (address, callback) => {
+    const race = new Race(this.order(call.narrow(preferred), others, balancer), upstream, (address, callback) => {
       call.dialing(address);
       if (choices > 1) busy.push(occupy(balancer(), address));
       return this.connector({ ...target, hostname: answer.get(address)?.address ?? target.hostname }, callback);
     });
     let winner: Connected | undefined;
     try {
-      return (winner = await race.run());
+      return (winner = await race.run(expiry));
     } finally {
       for (const instance of busy) instance.inFlight--;
       this.family = winner && answer.get(winner.address)?.family;
@@ -85,6 +112,16 @@ function occupy(balancer: Balancer, address: string): Instance {
   const instance = balancer.instances.at([address], 0, now);
   instance.begin(now);
   return instance;
+}
+
+/** Equals the error of undici, which `instanceof` recognizes by these symbols. */
+function timeoutError({ hostname }: Target, timeoutMs: number): Error {
+  return Object.assign(new Error(`Connect Timeout Error (attempted address: ${hostname}, timeout: ${timeoutMs}ms)`), {
+    name: "ConnectTimeoutError",
+    code: TIMED_OUT,
+    [Symbol.for("undici.error.UND_ERR")]: true,
+    [Symbol.for(`undici.error.${TIMED_OUT}`)]: true,
+  });
 }
 
 async function resolve({ hostname, protocol, port }: Target): Promise<Answer> {

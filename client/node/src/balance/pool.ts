@@ -27,19 +27,18 @@ interface Member {
 export class OriginPool {
   private readonly members = new Set<Member>();
   private readonly dialer: Dialer;
-  private mayMultiplex: boolean;
+  /** Whether the latest connection has HTTP/2. Until one has, waiting for it could double the time of a call. */
+  private mayMultiplex = false;
   /** A new connection that may have HTTP/2, and the requests that would then need none of their own. */
   private opening:
     { readonly member: Member; readonly waiting: (() => void)[]; readonly timer: NodeJS.Timeout } | undefined;
   private idleTimer: NodeJS.Timeout | undefined;
 
   constructor(
-    origin: string,
     private readonly createClient: (options?: object) => Dispatcher,
     private readonly onIdle: () => void,
   ) {
     this.dialer = new Dialer(connectorOf(createClient()));
-    this.mayMultiplex = origin.startsWith("https:");
   }
 
   dispatch(call: BalancedCall, options: DispatchOptions, handler: object): void {
@@ -102,10 +101,11 @@ export class OriginPool {
   private connect(member: Member, target: Target, callback: OnConnect): void {
     const { dialer } = this;
     member.connection = "dialing";
-    dialer.dial(target, member.latestCall).then(
+    const { user } = member.latestCall;
+    dialer.dial(target, member.latestCall, user.upstream).then(
       ({ address, socket }) => {
         const connection = (member.connection = HttpConnection.of(socket));
-        connection.user = member.latestCall.user;
+        connection.user = user;
         connection.pooled = {
           address,
           dialer,

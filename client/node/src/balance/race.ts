@@ -1,16 +1,20 @@
 // Tries addresses until one has completed its handshakes. Attempts overlap, so that a silent address costs little time.
 
 import type { Socket } from "node:net";
+import { performance } from "node:perf_hooks";
 
 import { outcomeOfTransfer } from "../errors";
 import { CONNECT, type Outcome } from "../outcome";
 import { text } from "../shape";
 import { clearTimeout, setTimeout } from "../timers";
 import type { OnConnect } from "./undici";
+import type { Upstream } from "./upstream";
 
 /** About the delay of Happy Eyeballs (RFC 8305). */
 const STAGGER_MS = 300;
-const TIMED_OUT = "UND_ERR_CONNECT_TIMEOUT";
+/** Enough for the handshakes of an overloaded server, and under a third of the connect timeout. */
+const BUSY_WAIT_MS = 3000;
+export const TIMED_OUT = "UND_ERR_CONNECT_TIMEOUT";
 
 export interface Connected {
   readonly address: string;
@@ -26,12 +30,17 @@ export class Race {
 
   constructor(
     private readonly addresses: Iterator<string, void>,
+    private readonly upstream: Upstream,
     private readonly connect: (address: string, callback: OnConnect) => Socket,
   ) {}
 
-  async run(): Promise<Connected> {
+  async run(expiry: Promise<never>): Promise<Connected> {
     try {
-      return await new Promise(this.tryNext.bind(this));
+      return await Promise.race([new Promise(this.tryNext.bind(this)), expiry]);
+    } catch (error) {
+      if (text(error, "code") === TIMED_OUT)
+        for (const address of this.pending.keys()) this.failures.set(address, CONNECT);
+      throw error;
     } finally {
       clearTimeout(this.timer);
       // Only an error stops the connector's own timer.
@@ -48,15 +57,25 @@ export class Race {
       return;
     }
     const next = this.tryNext.bind(this, resolve, reject);
+    const { upstream } = this;
+    const began = performance.now();
     const onConnect: OnConnect = (...[error]) => {
       const socket = this.pending.get(address);
       if (!socket) return;
       this.record(address, error);
-      if (!error) resolve({ address, socket });
-      else if (isUnreachable(error)) next();
+      if (!error) {
+        upstream.connectMs = performance.now() - began;
+        resolve({ address, socket });
+      } else if (isUnreachable(error)) next();
       else reject(error);
     };
-    this.timer = setTimeout(next, STAGGER_MS);
+    const onSilence = (): void => {
+      // If two addresses are late in their handshakes, the service is probably busy.
+      const handshakes = [...this.pending.values()].filter(({ connecting }) => !connecting).length;
+      if (handshakes > 1 && upstream.connectMs > 0) this.timer = setTimeout(next, BUSY_WAIT_MS);
+      else next();
+    };
+    this.timer = setTimeout(onSilence, Math.min(Math.max(STAGGER_MS, 2 * upstream.connectMs), BUSY_WAIT_MS));
     try {
       this.pending.set(address, this.connect(address, onConnect));
     } catch (error) {
