@@ -61,15 +61,27 @@ type question struct {
 	isClosed atomic.Bool // Set by the answer or by the caller's departure, whichever is first.
 }
 
+// manyClients is well below the usual limit of 1,024 open files.
+const manyClients = 100
+
+var (
+	openLinks          atomic.Int32
+	hasWarnedOfClients atomic.Bool
+)
+
 func newLink(options Options) *link {
 	ctx, stop := context.WithCancel(context.Background())
 	l := &link{
-		options: options, due: make(chan struct{}, 1), urgent: make(chan struct{}, 1), stop: stop, tallies: map[string]*tally{},
+		options: options, due: make(chan struct{}, 1), urgent: make(chan struct{}, 1), tallies: map[string]*tally{},
 	}
 	l.open, l.endWaits = context.WithCancel(ctx)
 	l.logger = options.Logger
 	l.pool.workers, l.pool.source = l.poolSize()
 	l.setDefaultMode(false)
+	if openLinks.Add(1) > manyClients && !hasWarnedOfClients.Swap(true) {
+		l.log().Warn("breakerd: many clients are open, and each has a connection; create one for the process, or close them")
+	}
+	l.stop = sync.OnceFunc(func() { openLinks.Add(-1); stop() })
 	go l.run(ctx)
 	return l
 }

@@ -19,6 +19,7 @@ use tokio::time::{Instant, timeout};
 
 use crate::agent_loss::{LossAlarm, OnAgentLoss};
 use crate::connection::backlog::Backlog;
+use crate::connection::open_clients::OpenClient;
 use crate::connection::queue::{
     self, AgentReply, ConnectionNumber, PendingReply, Priority, Question, QueueSender, QueuedRequest, ReplyTo, WaitNote,
 };
@@ -66,6 +67,8 @@ struct ClientInner {
     listener: ListenerSlot,
     /// The seed, and the number of values drawn so far.
     random: (u64, AtomicU64),
+    /// Only a client with a socket counts.
+    _open: Option<OpenClient>,
 }
 
 impl Client {
@@ -110,6 +113,7 @@ impl Client {
         let backlog = Arc::new(Backlog::default());
         let link = ConnectionTask::new(connector.clone(), requests, options, &liveness, &backlog, &tally, &alarm);
         let shared = ClientInner {
+            _open: connector.is_unix().then(OpenClient::count),
             queue,
             backlog,
             tally,

@@ -110,7 +110,12 @@ export class Link implements Agent, ChoiceChannel, Decider, Endpoints, Listener,
     this.local = localBreaker && new LocalBreakers(localBreaker, this.events);
     this.connection = new Connection(socket, namespace, `caller\t${wireText(serviceName)}\n`, this);
     if (links.size === 0) process.on("exit", sendAll);
-    links.add(this);
+    if (links.add(this).size > MANY_CLIENTS && !hasWarnedOfClients) {
+      hasWarnedOfClients = true;
+      log.warn(
+        () => "many breakerd clients are open, and each has a connection; create one for the process, or close them",
+      );
+    }
   }
 
   acquire(service: string, sampled: number, caller: Caller): Grant | Promise<Grant> {
@@ -605,7 +610,10 @@ export class Link implements Agent, ChoiceChannel, Decider, Endpoints, Listener,
   }
 }
 
+/** Well below the usual limit of 1,024 open files. */
+const MANY_CLIENTS = 100;
 const links = new Set<Link>();
+let hasWarnedOfClients = false;
 
 /** A write to a Unix socket with room is synchronous, so this works while the process exits. */
 function sendAll(): void {

@@ -123,6 +123,9 @@ class Client:
     Failures are reported at once, and successes by a background thread. So a process that is killed or calls `os._exit`
     loses the successes of its last few milliseconds, but no failures.
 
+    Create one client for the process. One that nothing refers to, not even a service or an open call, sends its reports and
+    disconnects.
+
     A client survives a fork, with its listeners and caches. uWSGI's master starts no thread, so its calls each ask the agent.
     So do those of a child that C code has forked without `PyOS_AfterFork_Child` after the library started a thread. A stream
     in such a child holds its probe until it ends.
@@ -169,6 +172,11 @@ class Client:
         self._begin()
         _clients.add(self)
 
+    def __del__(self) -> None:
+        # The constructor may have raised an error.
+        if session := getattr(self, "_session", None):
+            session.outlive_client()
+
     def __deepcopy__(self, _memo: object) -> Client:
         return self
 
@@ -196,7 +204,7 @@ class Client:
         self._not_before = self._attempted_at = 0.0
         self._unguarded_in_a_row = 0
         self._is_silent = False  # Whether the last connection ended because the agent stopped answering.
-        self._backlog = Backlog(self._count)
+        self._backlog = Backlog(_weakly(self._count))
         self._slots: dict[str, Slot] = {}
         self._states: States | None = None
         self._local = LocalBreakers(self._local_settings) if self._local_settings else None
@@ -675,7 +683,7 @@ class Client:
             line, on_answer = _connect(self._places), self._local.discard if self._local else lambda: None
             self._session = Session(
                 line,
-                self._count,
+                _weakly(self._count),
                 self._service_name,
                 self._backlog,
                 self._slots,
@@ -683,9 +691,11 @@ class Client:
                 on_answer,
                 self._accounts,
                 self._queues,
-                self._record_outcome,
+                _weakly(self._record_outcome),
                 self._served_names,
+                weakref.ref(self),
             )
+            _sessions.add(self._session)
             self._states = States(self._session)
             _speak_at_the_end_of_jobs()
             return self._session
@@ -745,6 +755,17 @@ def _unpickled(
     return Client(
         path, deadline, service_name, namespace=namespace, local_breaker=local_breaker or False, workers=workers, wait=wait
     )
+
+
+def _weakly(method: Callable[..., None]) -> Callable[..., None]:
+    """Returns a function that calls the method while its client exists, without keeping it alive."""
+    reference = weakref.WeakMethod(method)
+
+    def call(*args: object, **options: object) -> None:
+        if alive := reference():
+            alive(*args, **options)
+
+    return call
 
 
 def _report(session: Session, service: Service, permit: int, call: Call) -> None:
@@ -813,6 +834,11 @@ def _is_ours(directory: str) -> bool:
 def _close_all() -> None:
     for client in tuple(_clients):
         client._disconnect()
+    forks.check()
+    for session in tuple(_sessions):
+        # Its client is gone, but its thread may not have finished.
+        if not session.is_over:
+            session.finish()
 
 
 def _speak_at_the_end_of_jobs() -> None:
@@ -825,17 +851,19 @@ def _speak_at_the_end_of_jobs() -> None:
 
 def _forget_connections() -> None:
     """Drops the connections in a forked child: they and their reporting threads belong to the parent."""
+    sessions = tuple(_sessions)
+    _sessions.clear()
     for client in tuple(_clients):
-        session = client._session
         client._begin()
         for service in tuple(client._services.values()):
             service.forked()
-        if session is not None:
-            session.disown()
+    for session in sessions:
+        session.disown()
 
 
 _log = logging.getLogger("breakerd")
 _clients: weakref.WeakSet[Client] = weakref.WeakSet()
+_sessions: weakref.WeakSet[Session] = weakref.WeakSet()
 _warned: set[str] = set()  # The first socket path of each client that has warned of unguarded calls.
 _told_at_exit_by = [0]
 forks.in_child(_forget_connections)

@@ -17,6 +17,7 @@ import os
 import random
 import sys
 import threading
+import weakref
 from collections.abc import Callable, Iterator
 from time import monotonic, monotonic_ns
 from typing import TYPE_CHECKING, NamedTuple, Protocol, TypeVar, cast
@@ -215,8 +216,8 @@ class PagePermit(Permit):
             else:
                 worker.end(SUCCESS, (now - self._began) // 1000)
 
-    def _service(self) -> Target:
-        return self._turn.tally.service
+    def _service(self) -> Target | None:
+        return self._turn.tally.service()
 
     def _deliver(self, call: Call) -> None:
         self._turn.end(call)
@@ -261,7 +262,9 @@ class Tally:
         self.call_timeout: float | None = timeout_us and timeout_us / 1e6
         self.refused: list[None] = []
         self.has_left = False
-        self.service = service
+        # A permit that has ended may be kept for long, and must not keep the client alive.
+        self.service = weakref.ref(service)
+        self.kept: TallyOwner | None = service  # Until all its calls are reported.
         self._turns: list[Turn] = []
         self._called_at = monotonic()
         self._polled_until = 0.0
@@ -296,7 +299,8 @@ class Tally:
         self.has_left = True
         for turn in tuple(self._turns):
             turn.is_attentive = True
-        self.service.forget(self)
+        if service := self.service():
+            service.forget(self)
 
     def stir(self) -> None:
         """Has the calls in flight polled after it has left. A long download must not wake the thread for each piece."""
@@ -361,8 +365,8 @@ class Tally:
                 break
             failures += call[0] in (FAILURE, TIMEOUT)
         self._failures += failures
-        if self._failures >= UNCONFIRMED_MAX:
-            self.service.leave_fast_path()
+        if self._failures >= UNCONFIRMED_MAX and (service := self.service()):
+            service.leave_fast_path()
 
     def _alike(self, ended: list[Call | int]) -> Iterator[tuple[Call, int]]:
         """Yields each run of equal outcomes with its length, and each run of successes as a sample of its latencies.
@@ -397,6 +401,11 @@ def calls_of(moments: list[Moment]) -> int:
 
 def _references(moments: list[Moment]) -> int:
     return sum([getrefcount(moment) for moment in moments])
+
+
+def holders(reference: Callable[[], object]) -> int:
+    """Counts the strong references to the object of a weak one. It is negative if the interpreter does not count them."""
+    return getrefcount(reference()) - 1
 
 
 def taken(pile: list[T]) -> list[T]:

@@ -35,6 +35,7 @@ from .page import (
     Slot,
     Tally,
     clock_offset,
+    holders,
     is_live,
     open_page,
     taken,
@@ -130,7 +131,10 @@ class Session:
         queues: Queues | None = None,
         on_outcome: Callable[[str, Call, int], None] = lambda *_: None,
         served_names: Sequence[str] = (),
+        client: Callable[[], object] = lambda: None,
     ) -> None:
+        self._client = client  # A weak reference.
+        self._is_released = False
         self._served_names = served_names  # The client appends to it.
         self._served_names_sent = 0
         self.on_outcome = on_outcome
@@ -383,6 +387,11 @@ class Session:
             tally.leave()
         self.wake()
 
+    def outlive_client(self) -> None:
+        """Has the reporting thread finish the session. It takes no lock and sends nothing, because a finalizer calls it."""
+        self._is_released = True
+        self.wake() if self._has_thread else self.disown()
+
     def disown(self) -> None:
         """Ends a session that a child has inherited. The child may have closed the descriptor, and reused its number."""
         descriptor = self._line.detach()
@@ -622,6 +631,7 @@ class Session:
                     self._wake.get_nowait()
             with suppress(*TROUBLE), self._speaking(DEADLINE_MAX):
                 self._adopt_resumed()
+                self._leave_if_unreferenced()
                 if self._silent_since is None:
                     self._send_backlog()
                 has_news = self._tell_pools() | self._tell_news(tuple(self._tallies))
@@ -641,11 +651,25 @@ class Session:
                     pause = TELLING_MAX if has_pools or self._queues.active else None
                 if self._feed.subscriptions:
                     pause = min(pause or REVIEW_MAX, REVIEW_MAX)
+            if self._is_released:
+                self.flush(PATIENCE)
+                self.end()
         with self._lock:
             for then in self._owed.values():
                 then((FAILED, None, "the connection was closed"))
         unsent = len(self._reports) + len(self._reports_by_path)
         self.count(reports_lost=unsent + sum(tally.lost() for tally in self._all_tallies()))
+        if self._is_released and self._page is not None:
+            # The mapping has a descriptor, which a permit that has ended would keep open.
+            self._page.release()
+
+    def _leave_if_unreferenced(self) -> None:
+        """Drops the services at once if only their tallies hold them, and only they hold the client. That finalizes it."""
+        if 0 < holders(self._client) <= len(self._tallies) and all(
+            holders(tallies[-1].service) <= len(tallies) for tallies in self._tallies.values()
+        ):
+            for tally in self._all_tallies():
+                tally.leave()
 
     def _all_tallies(self) -> list[Tally]:
         return [tally for tallies in tuple(self._tallies.values()) for tally in tallies]
@@ -703,6 +727,8 @@ class Session:
                 for_ms = (monotonic_ns() - max(until for _, until in waits)) // 1_000_000
                 waiting.append((pack("tnn", path, calls, for_ms if calls else 0), 0))
             if all(tally.is_done() for tally in tallies) and not under_way:
+                for tally in tallies:
+                    tally.kept = None
                 for of_paths in (self._tallies, self._under_way, self._waiting):
                     of_paths.pop(path, None)
         reports = taken(self._reports)

@@ -68,6 +68,7 @@ final class Link implements Agent, Connection.Listener {
   static Link start(BreakerClient.Options options, Tallies tallies) {
     Link link = new Link(options, tallies);
     Threads.daemon("breakerd", link.connection).start();
+    OpenClients.add(link);
     unlessExiting(() -> Runtime.getRuntime().addShutdownHook(link.atExit));
     return link;
   }
@@ -648,6 +649,7 @@ final class Link implements Agent, Connection.Listener {
     flush();
     tallies.listeners.clear();
     connection.close();
+    OpenClients.remove(this);
     unlessExiting(() -> Runtime.getRuntime().removeShutdownHook(atExit));
   }
 
