@@ -26,13 +26,16 @@ type balancedCall struct {
 	deadline       time.Duration // The caller's or the policy's, or zero.
 	handshakeStart func()        // The program's hook, or nil.
 	detour         *detour       // Nil unless the call is a second attempt.
+	opening        *http2Lane    // Nil unless the call only opens a further connection.
+	onlyAddress    string        // The one that it may dial then, or empty for any.
 
 	isProxied, gotClosed, hasWritten atomic.Bool
 
 	// The origin's mutex guards the rest.
 	pool                    *originPool
 	clone                   int
-	body                    *heldBody // Nil if the request can be repeated without it.
+	lane                    *http2Lane // The one that it has reserved, until it gets a connection.
+	body                    *heldBody  // Nil if the request can be repeated without it.
 	uses                    []connectionUse
 	current                 connectionUse // The zero value if the call has no connection that can be retired.
 	choice                  *choice       // Nil unless the call is reported for an address.
@@ -92,7 +95,7 @@ func (c *balancedCall) roundTrip(base http.RoundTripper, request *http.Request) 
 			base = c.sender.clone(clone)
 		}
 		response, err := sendCopy(base, &sent, request)
-		if err == nil || request.Context().Err() != nil || !c.wasTurnedAway(attempt) || !body.takeBack() {
+		if err == nil || request.Context().Err() != nil || !c.wasTurnedAway(attempt, err) || !body.takeBack() {
 			body.handOver()
 			c.receive(response)
 			return response, err
@@ -126,9 +129,13 @@ func (c *balancedCall) prepare(sent *http.Request, body *heldBody) int {
 	}
 	p := c.pool
 	for p.replacing != nil && !c.isReplacing && now() < at+replacementWait && sent.Context().Err() == nil {
-		c.awaitReplacement(sent.Context(), at+replacementWait-now())
+		// net/http would make a handshake for each call, and keep only one.
+		c.await(sent.Context(), p.replacing, at+replacementWait-now())
 	}
-	if k := p.latest; k != nil && k.isHTTP2 && c.review(k, at) {
+	if c.leaveLane(); c.spreads() {
+		c.chooseLane(sent.Context())
+	}
+	if k := p.latest; c.lane == nil && k != nil && k.isHTTP2 && c.review(k, at) {
 		if p.replacing == nil {
 			p.replacing, c.isReplacing = make(chan struct{}), true
 		}
@@ -143,22 +150,25 @@ func (c *balancedCall) prepare(sent *http.Request, body *heldBody) int {
 	return c.clone
 }
 
-// awaitReplacement unlocks the origin meanwhile. net/http would make a handshake for each call, and keep only one.
-func (c *balancedCall) awaitReplacement(ctx context.Context, wait time.Duration) {
-	replaced, timer := c.pool.replacing, time.NewTimer(wait)
+// await unlocks the origin while it waits for a connection.
+func (c *balancedCall) await(ctx context.Context, opened <-chan struct{}, wait time.Duration) {
+	timer := time.NewTimer(wait)
 	c.origin.mutex.Unlock()
 	defer c.origin.mutex.Lock()
 	defer timer.Stop()
 	select {
-	case <-replaced:
+	case <-opened:
 	case <-timer.C:
 	case <-ctx.Done():
 	}
 }
 
-func (c *balancedCall) wasTurnedAway(attempt int) bool {
+func (c *balancedCall) wasTurnedAway(attempt int, err error) bool {
 	c.origin.mutex.Lock()
 	defer c.origin.mutex.Unlock()
+	if c.lane != nil && isUnreachable(err) {
+		return c.dropLane()
+	}
 	k := c.current.keptConnection
 	return c.gotClosed.Load() || k != nil && k.askedToClose != 0 && !c.hasWritten.Load() && attempt < turnedAwayMax
 }

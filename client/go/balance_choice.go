@@ -54,6 +54,34 @@ func (c *balancedCall) retireOutlier(k *keptConnection, at time.Duration) {
 	}
 }
 
+// unusedAddress picks one for a further connection, without those that it would soon leave. It is empty if there is no choice.
+func (c *balancedCall) unusedAddress(at time.Duration) (address string, isFound bool) {
+	offered, skipped := c.origin.offered, map[string]bool{}
+	if len(offered) < 2 || c.sender.dial == nil {
+		return "", true
+	}
+	for _, l := range c.pool.lanes {
+		skipped[l.target] = true
+	}
+	among := c.newChoice(offered)
+	if among == nil {
+		address = firstUntried(offered, skipped)
+		return address, address != ""
+	}
+	among.subscribe(at)
+	for range min(len(offered), 2*lanesMax) {
+		if !among.pick(filter{at: at, skipped: skipped}) {
+			break
+		}
+		among.withdraw()
+		if address = offered[among.index]; !among.isFailing && among.shareOfBest(address, at) >= outlierShare {
+			return address, true
+		}
+		skipped[address] = true
+	}
+	return "", false
+}
+
 // shareOfBest compares the weight of an address with the best offered one. Above outlierShare, it is a lower bound.
 func (c *choice) shareOfBest(address string, at time.Duration) float64 {
 	c.table.mutex.Lock()

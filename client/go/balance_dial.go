@@ -37,6 +37,12 @@ func (c *balancedCall) prepareDial(ctx context.Context) {
 
 func (d addressDialer) connect(ctx context.Context, network, target string) (net.Conn, error) {
 	call, trace := ctx.Value(balancedCallKey{}).(*balancedCall), httptrace.ContextClientTrace(ctx)
+	if call.opening != nil {
+		// net/http lets a dial outlast its request.
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, laneTimeout)
+		defer cancel()
+	}
 	host, addresses, err := resolve(ctx, target)
 	if err != nil {
 		return nil, &net.OpError{Op: "dial", Net: network, Err: err}

@@ -41,6 +41,8 @@ type originPool struct {
 	clone       int             // The one that gets new calls.
 	latest      *keptConnection // That of the last call. With HTTP/2, the next call gets it too.
 	replacing   chan struct{}   // Not nil while a call replaces a retired HTTP/2 connection.
+	lanes       []*http2Lane
+	nextOpening time.Duration // No further lane is opened before this.
 }
 
 // connectionKey identifies a connection without keeping its buffers alive, because net/http does not say when it closes.
@@ -101,12 +103,16 @@ func (p *originPool) find(got httptrace.GotConnInfo, clone int, at time.Duration
 	return k
 }
 
-// avoidDraining moves to a clone in which no retired connection has calls. It returns false if there is none.
-func (p *originPool) avoidDraining() bool {
-	var isDraining [clonesMax]bool
+func (p *originPool) drainingClones() (isDraining [clonesMax]bool) {
 	for key, k := range p.connections {
 		isDraining[key.clone] = isDraining[key.clone] || k.isRetired && k.calls > 0
 	}
+	return isDraining
+}
+
+// avoidDraining moves to a clone in which no retired connection has calls. It returns false if there is none.
+func (p *originPool) avoidDraining() bool {
+	isDraining := p.drainingClones()
 	for clone := 0; clone < clonesMax && isDraining[p.clone]; clone++ {
 		p.clone = clone
 	}

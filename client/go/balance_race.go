@@ -57,6 +57,12 @@ func raceAddresses(
 	if d := call.detour; d != nil && usable > 1 && slices.Contains(addresses, d.from) {
 		r.tried[d.from], usable = true, usable-1
 	}
+	if only := call.onlyAddress; slices.Contains(addresses, only) {
+		for _, address := range addresses {
+			r.tried[address] = address != only
+		}
+		usable = 1
+	}
 	for failed, hold := 0, time.Duration(0); failed < usable; {
 		var silence <-chan time.Time
 		wasHeld := hold > 0

@@ -29,6 +29,7 @@ func (c *balancedCall) take(got httptrace.GotConnInfo) bool {
 		return false
 	}
 	at := now()
+	c.leaveLane()
 	k := c.pool.find(got, c.clone, at)
 	c.current, c.isTraced = connectionUse{}, k != nil
 	c.choice.end(notSent)
@@ -53,6 +54,7 @@ func (c *balancedCall) take(got httptrace.GotConnInfo) bool {
 	if c.stopReplacing(); c.clone == c.pool.clone {
 		c.pool.latest = k
 	}
+	c.noteIfLane()
 	c.startChoice(k, at)
 	return false
 }
@@ -176,6 +178,7 @@ func (c *balancedCall) noteResponse(response *http.Response) {
 	k := c.current.keptConnection
 	k.isHTTP2 = k.isHTTP2 || response.ProtoMajor == 2
 	k.isHTTP1 = !k.isHTTP2 && response.ProtoMajor == 1
+	c.noteIfLane()
 	c.choice.rest(false) // The caller sets the pace of the body.
 	if k.isHTTP1 && (response.Close || response.StatusCode == http.StatusSwitchingProtocols) {
 		// The connection has left the pool, and is not ours to close.
@@ -196,7 +199,14 @@ func (c *balancedCall) closeIfDrained(use connectionUse) {
 	}
 }
 
+func (c *balancedCall) noteIfLane() {
+	if c.current.isHTTP2 && !c.current.isRetired && c.spreads() {
+		c.pool.noteLane(c.current)
+	}
+}
+
 func (c *balancedCall) stopWaiting() {
+	c.leaveLane()
 	c.stopReplacing()
 	for index := range c.uses {
 		if use := &c.uses[index]; !use.isAnswered {

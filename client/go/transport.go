@@ -43,6 +43,8 @@ type Transport struct {
 	// that is an [*http.Transport] without a dialer, or with that of [http.DefaultTransport]. Any other Base only has its
 	// connections retired, and the client logs that once.
 	//
+	// With HTTP/2, calls that overlap use up to six connections, within [http.Transport.MaxConnsPerHost].
+	//
 	// An [*http.Transport] is cloned, so configure it before the first request, and close idle connections through this
 	// Transport. With any other Base, or one with its own TLSNextProto or a protocol registered for HTTP, a retired HTTP/2
 	// connection gets a last call. A request through a proxy is only guarded.

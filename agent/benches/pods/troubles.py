@@ -47,9 +47,16 @@ def scale_up(deployment: Deployment) -> Events:
     yield 0, partial(deployment.list_pods, 0, 2 * PODS)
 
 
+def keep_busy(deployment: Deployment) -> Events:
+    """Each pod has one worker, so a caller that stays on one pod overloads it."""
+    for pod in deployment.pods[:PODS]:
+        yield 0, partial(pod.send_signal, signal.SIGHUP)
+
+
 TROUBLES: dict[str, Callable[[Deployment], Events]] = {
     "errors": partial(sicken_in_turn, signal.SIGUSR1, signal.SIGUSR2),
     "freeze": partial(sicken_in_turn, signal.SIGSTOP, signal.SIGCONT),
+    "busy": keep_busy,
     "deploy": deploy,
     "scale-up": scale_up,
 }

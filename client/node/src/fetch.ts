@@ -52,7 +52,7 @@ export interface FetchOptions extends WaitOptions {
    * Avoids the sick instances behind a name. A connection is retired after a failure, a 429, a timeout or the abort of a
    * hanging call, and after about a minute. An origin that fails everywhere has ten retired, and then three a second. If
    * the name has several addresses, new connections follow their weights and skip those that do not connect, and
-   * connections to a clear outlier are retired.
+   * connections to a clear outlier are retired. With HTTP/2, calls that overlap use up to six connections.
    *
    * To do so, it wraps the method `dispatch` of the global dispatcher, if that is an `Agent` without options. Only the
    * requests of this function are affected. Any other dispatcher keeps its requests, and has its HTTP/1.1 connections

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import copy
 import functools
+import math
 import random
 from contextvars import ContextVar
 from time import monotonic
@@ -16,7 +17,7 @@ from .attempt_scope import attempt_scope
 from .client import Client
 from .exchange import Exchange
 from .instances import InstanceCall
-from .permit import Call
+from .permit import Call, Permit
 from .results import SUCCESS
 from .upstreams import Upstream
 from .weighing import Weighing
@@ -27,7 +28,8 @@ class Link:
 
     def __init__(self, upstream: Upstream, address: str | None = None) -> None:
         self.upstream, self.address = upstream, address
-        self.expires_at = monotonic() + random.SystemRandom().uniform(AGE_MIN, AGE_MAX)
+        self.opened_at = monotonic()
+        self.expires_at = self.opened_at + random.SystemRandom().uniform(AGE_MIN, AGE_MAX)
         self.is_retired = False
         self._run: int | None = None  # Its bad calls in a row, or None before the first good or bad one.
 
@@ -129,6 +131,16 @@ class Route:
         """Attributes the call to no connection."""
         if hasattr(self._exchange.permit, "_observer"):
             del self._exchange.permit._observer
+
+    def for_further_connection(self, address: str | None) -> Route:
+        """Returns a route that only opens a connection, to this address if there is one. It is no call of the service."""
+        exchange = copy.copy(self._exchange)
+        exchange.permit = Permit(target=exchange.permit._service())
+        return Route(self._client, exchange, detour=Detour(None, {address} if address else None, math.inf))
+
+    def end_without_call(self) -> None:
+        """Ends such a route."""
+        self._exchange.permit.cancel()
 
     def has_lost(self) -> bool:
         """Returns whether the request belongs to an attempt of a repeatable call whose result is not used."""

@@ -18,6 +18,7 @@ class Upstream:
         self.family: int | None = None  # The address family that has connected.
         self.addresses: tuple[str, ...] = ()  # Those of that family in the latest answer.
         self.connect_time = 0.0  # The seconds that the latest connection took to open.
+        self.next_opening = 0.0  # No further HTTP/2 connection is opened before this.
         self._tokens, self._spares = TOKENS_MAX, 0
         self._slowest_us = 0.0  # Of the recent successes.
         self._bad_share = 0.0  # Of the calls that follow a success on their connection.

@@ -22,6 +22,14 @@ class Weighing:
         instance = self._picker(is_ordered=False).pick(lambda instance: instance.given in eligible)
         return instance.given if instance else random.SystemRandom().choice(tuple(eligible))
 
+    def pick_further(self, used: Collection[str | None]) -> str | None:
+        """Returns an address for a further connection, without those that it would soon leave."""
+        standing = self._picker(is_ordered=True).standing
+        unused = (each for each in self._addresses if each not in used and not standing(self._siblings.get(each)).is_failing)
+        eligible = {each for each in unused if self.outlier_weight(each) is None}
+        instance = self._picker(is_ordered=False).pick(lambda instance: instance.given in eligible)
+        return instance.given if instance else None
+
     def alternatives(self, tried: Collection[str]) -> set[str]:
         """Returns the addresses that a second attempt may use."""
         picker = self._picker(is_ordered=True)

@@ -17,6 +17,7 @@ A cancelled call retires it if it has waited twice as long as the slowest recent
 new connections follow their weights, and try another address if one fails or is silent. With your own pool class, network
 backend, `uds` or `create_connection`, connections are only retired. A request is only guarded if it goes through a proxy, a
 mock or a wrapper of the transport, or if httpcore's private names differ from those of 1.0.3. Each case is logged once.
+With HTTP/2, the calls of an async client that overlap use up to six connections.
 
 `repeatable` implies `balance`, and gives a GET, HEAD or OPTIONS without a body one more attempt on another connection.
 `breakerd.repeatable` marks other requests. A synchronous client repeats after a failure other than a timeout, and an async

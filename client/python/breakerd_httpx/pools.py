@@ -18,7 +18,7 @@ from .usage import AsyncBody, Body, Usage
 DETOUR = "breakerd_detour"  # The extension of a second attempt's request.
 POOL_NEEDS = (
     *("_assign_requests_to_connections()", "create_connection(origin)"),
-    *("_connections", "_max_connections", "_optional_thread_lock", "_requests"),
+    *("_connections", "_max_connections", "_max_keepalive_connections", "_optional_thread_lock", "_requests"),
 )
 STREAM_WINDOW, WINDOW_AMPLE = 2**24 + 2**16, 2**30  # Bytes. httpcore lets a server send the first on each stream.
 
@@ -53,7 +53,8 @@ def _extend_pool(pool: Any, route: Route) -> None:
             # The calls of a busy connection cannot be counted.
             if connection.is_idle():
                 _adopt(connection, pool)
-        extend(pool, _Pool)
+        vars(pool).setdefault("openings", set())
+        extend(pool, _Pool if isinstance(pool, core.ConnectionPool) else _AsyncPool)
 
 
 def _missing_in(core: Any, pool: object) -> str | None:
@@ -117,6 +118,43 @@ class _Pool(_Mixin):  # type: ignore[misc]
         return [each for each in self._connections if not (each.is_idle() and each in assigned)]
 
 
+class _AsyncPool(_Pool):
+    openings: set[Any]  # The further connections that are being opened.
+
+    async def handle_async_request(self, request: Any) -> Any:
+        if (route := routing.get()) and not route.detour and self.lanes(request.url.origin):
+            # Other programs should not pay for importing anyio.
+            from .lanes import least_busy
+
+            if connection := await least_busy(self, request, route):
+                # httpcore takes the first that is available.
+                self._connections.remove(connection)
+                self._connections.insert(0, connection)
+        return await super().handle_async_request(request)
+
+    async def aclose(self) -> None:
+        while self.openings:
+            self.openings.pop().task.cancel()
+        await super().aclose()
+
+    def lanes(self, origin: object) -> list[Any]:
+        """Returns the HTTP/2 connections that take calls, the oldest first."""
+        lanes = (each for each in self._connections if _is_lane(each) and each.can_handle_request(origin))
+        return sorted(lanes, key=lambda each: each._usage.link.opened_at)
+
+    def has_spare_room(self) -> bool:
+        """Further connections leave half of the pool to other names, and never make it close an idle one."""
+        return bool(
+            len(self._connections) + len(self.openings) < min(self._max_connections / 2, self._max_keepalive_connections)
+        )
+
+    def adopt(self, connection: Any) -> bool:
+        """Adds a further connection, if it has HTTP/2 and there is still room."""
+        if is_adopted := _is_lane(connection) and not self.is_full():
+            self._connections.append(connection)
+        return is_adopted
+
+
 class _NoConnection:
     """Fails a second attempt that would have to wait."""
 
@@ -165,11 +203,14 @@ class _AsyncConnection(_Connection):
 
     async def handle_async_request(self, request: object) -> Any:
         call = self._usage.begin(self, is_open=self._connection is not None)
+        self._usage.unanswered += 1
         try:
             response = await super().handle_async_request(request)
         except BaseException as error:
             self._end_call(call, error)
             raise
+        finally:
+            self._usage.unanswered -= 1
         response.stream = AsyncBody(response.stream, functools.partial(self._end_call, call))
         return response
 
@@ -182,19 +223,27 @@ class _AsyncConnection(_Connection):
         self._usage.opened(link)
         return stream
 
+    def has_http2(self) -> bool:
+        return isinstance(self._connection, self._usage.core.AsyncHTTP2Connection)
+
     def _end_call(self, call: object, error: BaseException | None = None) -> None:
         """httpcore leaves the HTTP/2 stream of a lost attempt open, and never returns the window that its answer uses.
 
         Resetting it would be worse: h2 answers each late frame with another reset, until the server ends the connection.
         """
         route, link = self._usage.end(call, error), self._usage.link
-        if route and link and route.has_lost() and isinstance(self._connection, self._usage.core.AsyncHTTP2Connection):
+        if route and link and route.has_lost() and self.has_http2():
             link.retire_with_token()
             # The connection may have closed.
             with suppress(Exception):
                 state = self._connection._h2_state
                 if state.inbound_flow_control_window < WINDOW_AMPLE:
                     state.increment_flow_control_window(STREAM_WINDOW)
+
+
+def _is_lane(connection: Any) -> bool:
+    link = connection._usage.link if isinstance(connection, _AsyncConnection) and connection.has_http2() else None
+    return link is not None and not link.is_retired and connection.is_available() and not connection.has_expired()
 
 
 def _suits(connection: Any, detour: Detour) -> bool:

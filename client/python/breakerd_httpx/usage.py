@@ -21,6 +21,7 @@ class Usage:
         self.host: str = origin.host.decode("ascii")
         self.port: int = origin.port
         self.calls: dict[object, Route | None] = {}
+        self.unanswered = 0  # The async calls that wait for their headers.
         self.link: Link | None = None
         self._lock = lock
 

@@ -10,6 +10,7 @@ import { OriginPool } from "./pool";
 import { type ClientFactory, interceptDefault, type Interceptor } from "./undici";
 
 const DEFAULT_TLS: SecureContextOptions = {};
+const OFFERS_HTTP2 = parseInt(process.versions.undici ?? "") >= 8;
 /** These options of a connection would compete with the choice of its address. */
 const DIALING_OPTIONS = ["lookup", "family", "path", "socketPath"];
 
@@ -55,6 +56,7 @@ function routeToPools(factory: ClientFactory): Interceptor {
       pool = new OriginPool(
         (changes) => factory(origin, { allowH2, connect: tls, ...changes }),
         pools.delete.bind(pools, key),
+        origin.startsWith("https:") && (allowH2 ?? OFFERS_HTTP2),
       );
       pools.set(key, pool);
     }

@@ -38,6 +38,19 @@ export function alternativesAmong(
   });
 }
 
+/** Returns an address for a further connection, without those that it would soon leave. */
+export function pickFurther(
+  balancer: Balancer,
+  offered: readonly string[],
+  used: readonly (string | undefined)[],
+): string | undefined {
+  const unused = offered.filter((address) => !used.includes(address));
+  const eligible = alternativesAmong(balancer, unused, undefined).filter(
+    (address) => standingOf(balancer, offered, address) === "usable",
+  );
+  return eligible.length > 0 ? pickAddress(balancer, eligible) : undefined;
+}
+
 export function standingOf(
   balancer: Balancer,
   offered: readonly string[],

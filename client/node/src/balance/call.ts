@@ -35,6 +35,8 @@ export class BalancedCall implements DialingCall {
   private connection: HttpConnection | undefined;
   /** That of the current request, or zero. */
   private status = 0;
+  /** The calls that wait for their headers on its connection. */
+  private unanswered: Set<BalancedCall> | undefined;
   private sentAt = 0;
   private answerMs = 0;
   private result: Outcome["result"] | undefined;
@@ -119,6 +121,12 @@ export class BalancedCall implements DialingCall {
     return true;
   }
 
+  /** Makes a connection busy until the headers arrive, so that streams and downloads add no connections. */
+  occupy(unanswered: Set<BalancedCall>): void {
+    this.unanswered?.delete(this);
+    this.unanswered = this.result ? undefined : unanswered.add(this);
+  }
+
   sent(connection: HttpConnection): void {
     this.connection = connection;
     this.sentAt = performance.now();
@@ -137,6 +145,7 @@ export class BalancedCall implements DialingCall {
   }
 
   responded(status: number): void {
+    this.unanswered?.delete(this);
     this.status = status;
     this.answerMs = performance.now() - this.sentAt;
     // The time of the body also depends on its reader.
@@ -147,6 +156,7 @@ export class BalancedCall implements DialingCall {
   end(outcome: Outcome): void {
     if (this.result && !(this.result === "success" && isFailure(outcome))) return;
     this.result = outcome.result;
+    this.unanswered?.delete(this);
     const { connection } = this;
     if (outcome.result === "success") {
       if (!connection) this.adapter.warnOnce(UNSEEN);

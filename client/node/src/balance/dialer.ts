@@ -25,6 +25,8 @@ export interface DialingCall {
   /** Returns the addresses that suit it, or all if none does. */
   narrow(addresses: string[]): string[];
   dialing(address: string): void;
+  /** Whether no request needs the connection, so that it must not keep the process alive. */
+  readonly isFurther?: boolean;
 }
 
 export class Dialer {
@@ -43,6 +45,7 @@ export class Dialer {
       timer = setTimeout(() => {
         reject(timeoutError(target, this.timeoutMs));
       }, this.timeoutMs);
+      if (call.isFurther) timer.unref();
     });
     try {
       return await this.connect(target, await Promise.race([resolve(target), expiry]), call, upstream, expiry);
@@ -63,11 +66,19 @@ export class Dialer {
     const choices = Math.max(preferred.length, others.length);
     if (choices > 1) await balancer().feed?.request(choices);
     const busy: Instance[] = [];
-    const race = new Race(this.order(call.narrow(preferred), others, balancer), upstream, (address, callback) => {
-      call.dialing(address);
-      if (choices > 1) busy.push(occupy(balancer(), address));
-      return this.connector({ ...target, hostname: answer.get(address)?.address ?? target.hostname }, callback);
-    });
+    const race = new Race(
+      this.order(call.narrow(preferred), call.isFurther ? [] : others, balancer),
+      upstream,
+      (address, callback) => {
+        call.dialing(address);
+        if (choices > 1) busy.push(occupy(balancer(), address));
+        const socket = this.connector(
+          { ...target, hostname: answer.get(address)?.address ?? target.hostname },
+          callback,
+        );
+        return call.isFurther ? socket.unref() : socket;
+      },
+    );
     let winner: Connected | undefined;
     try {
       return (winner = await race.run(expiry));

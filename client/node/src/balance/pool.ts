@@ -1,7 +1,8 @@
-// The connections to one origin. Like undici's pool, it takes the first free client and has no limit. That pool cannot
-// close one of its clients, which is the only safe way to retire an HTTP/2 connection.
+// The connections to one origin. Like undici's pool, it takes the first free HTTP/1.1 client and has no limit. That pool
+// cannot close one of its clients, which is the only safe way to retire an HTTP/2 connection.
 
 import { AsyncResource } from "node:async_hooks";
+import type { Socket } from "node:net";
 import { performance } from "node:perf_hooks";
 
 import { clearTimeout, setImmediate, setTimeout } from "../timers";
@@ -9,6 +10,8 @@ import { standingOf } from "./addresses";
 import type { BalancedCall } from "./call";
 import { HttpConnection } from "./connection";
 import { Dialer } from "./dialer";
+import { FurtherConnections, LANES_MAX } from "./further";
+import type { Connected } from "./race";
 import { connectorOf, type Dispatcher, type DispatchOptions, type OnConnect, type Target } from "./undici";
 
 /** For how long requests wait to share a new connection. It allows for two silent addresses. */
@@ -21,13 +24,17 @@ interface Member {
   readonly client: Dispatcher;
   latestCall: BalancedCall;
   isBusy: boolean;
+  readonly unanswered: Set<BalancedCall>;
+  /** A further connection that the client has yet to ask for. */
+  unused: Socket | undefined;
   connection?: HttpConnection | "dialing" | undefined;
 }
 
 export class OriginPool {
   private readonly members = new Set<Member>();
   private readonly dialer: Dialer;
-  /** Whether the latest connection has HTTP/2. Until one has, waiting for it could double the time of a call. */
+  private readonly further: FurtherConnections;
+  /** Whether the latest connection has HTTP/2. */
   private mayMultiplex = false;
   /** A new connection that may have HTTP/2, and the requests that would then need none of their own. */
   private opening:
@@ -37,33 +44,51 @@ export class OriginPool {
   constructor(
     private readonly createClient: (options?: object) => Dispatcher,
     private readonly onIdle: () => void,
+    private readonly offersHttp2: boolean,
   ) {
     this.dialer = new Dialer(connectorOf(createClient()));
+    this.further = new FurtherConnections(this.dialer, this.adopt.bind(this));
   }
 
-  dispatch(call: BalancedCall, options: DispatchOptions, handler: object): void {
+  dispatch(call: BalancedCall, options: DispatchOptions, handler: object, mayWait = true): void {
     call.dialer = this.dialer;
+    // Tracers read the caller's context when undici creates the request.
+    const later = (mayWaitAgain: boolean): (() => void) =>
+      AsyncResource.bind(this.dispatch.bind(this, call, options, handler, mayWaitAgain));
     let member = this.findFree(call);
-    // The connection that is opening may be the one for which the first attempt waits.
-    if (!member && this.opening && !call.isSecond) {
-      // Tracers read the caller's context when undici creates the request.
-      this.opening.waiting.push(AsyncResource.bind(this.dispatch.bind(this, call, options, handler)));
-      return;
+    if (member?.unanswered.size && isLane(member) && mayWait && !call.isSecond) {
+      const waiting = this.further.awaitedFor(call, member.unanswered.size, this.laneAddresses());
+      if (waiting) return void waiting.push(later(false));
     }
+    // The connection that is opening may be the one for which the first attempt waits.
+    if (!member && this.opening && !call.isSecond) return void this.opening.waiting.push(later(true));
     member ??= this.add(call);
     member.latestCall = call;
-    member.isBusy = !member.client.dispatch(options, handler);
+    call.occupy(member.unanswered);
+    member.isBusy = !member.client.dispatch(options, handler) && !member.unused;
     if (!member.connection) this.removeIfUnused(member);
   }
 
+  /** Among equally busy HTTP/2 connections, it takes the oldest, so that the others close once calls no longer overlap. */
   private findFree(call: BalancedCall): Member | undefined {
-    for (const member of this.members) {
-      const { isBusy, connection } = member;
-      if (isBusy || !(connection instanceof HttpConnection) || !call.accepts(connection)) continue;
-      this.review(connection, call);
-      if (this.members.has(member)) return member;
+    for (;;) {
+      let best: [Member, HttpConnection] | undefined;
+      for (const member of this.members) {
+        const { isBusy, connection, unanswered } = member;
+        if (isBusy || !(connection instanceof HttpConnection) || !call.accepts(connection)) continue;
+        if (!best || unanswered.size < best[0].unanswered.size) best = [member, connection];
+        if (!connection.isMultiplexed) break;
+      }
+      if (!best) return undefined;
+      this.review(best[1], call);
+      if (this.members.has(best[0])) return best[0];
     }
-    return undefined;
+  }
+
+  private laneAddresses(): (string | undefined)[] {
+    return [...this.members].map(({ connection }) =>
+      connection instanceof HttpConnection ? connection.pooled?.address : undefined,
+    );
   }
 
   private review(connection: HttpConnection, call: BalancedCall): void {
@@ -74,14 +99,20 @@ export class OriginPool {
     else if (standing === "outlier") connection.retireWithinBudget();
   }
 
-  private add(latestCall: BalancedCall): Member {
+  private add(latestCall: BalancedCall, unused?: Socket): Member {
     const connect = (target: Target, callback: OnConnect): void => {
       this.connect(member, target, callback);
     };
-    const member: Member = { client: this.createClient({ connect }), latestCall, isBusy: false };
+    const member: Member = {
+      client: this.createClient({ connect }),
+      latestCall,
+      isBusy: false,
+      unanswered: new Set(),
+      unused,
+    };
     member.client.on("drain", () => {
       member.isBusy = false;
-      this.endOpening(member);
+      if (this.opening && (this.opening.member === member || isLane(member))) this.endOpening(this.opening.member);
     });
     member.client.on("disconnect", () => {
       if (member.connection !== "dialing") member.connection = undefined;
@@ -93,34 +124,60 @@ export class OriginPool {
     });
     clearTimeout(this.idleTimer);
     this.members.add(member);
-    if (this.mayMultiplex && !this.opening)
+    // While the protocol is unknown, waiting could double the time of a call, so a few connect at once.
+    const isUnknown = this.offersHttp2 && this.members.size >= LANES_MAX && latestCall.user.upstream.hasHttp2 !== false;
+    if ((this.mayMultiplex || isUnknown) && !this.opening && !unused)
       this.opening = { member, waiting: [], timer: setTimeout(this.stopSharing.bind(this, member), SHARING_WAIT_MS) };
     return member;
   }
 
+  /** A client connects only for a request, and a server soon closes a connection that stays silent. */
+  private adopt(call: BalancedCall, connected: Connected): void {
+    const member = this.add(call, connected.socket);
+    this.attach(member, connected, call.user);
+    const drop = (): void => {
+      if (!member.unused) return;
+      member.unused.destroy();
+      this.remove(member);
+    };
+    connected.socket.once("close", drop);
+    setTimeout(drop, IDLE_MS).unref();
+  }
+
   private connect(member: Member, target: Target, callback: OnConnect): void {
-    const { dialer } = this;
+    const { unused, latestCall } = member;
+    if (unused) {
+      queueMicrotask(() => {
+        member.unused = undefined;
+        callback(null, unused.ref());
+      });
+      return;
+    }
+    const { user } = latestCall;
     member.connection = "dialing";
-    const { user } = member.latestCall;
-    dialer.dial(target, member.latestCall, user.upstream).then(
-      ({ address, socket }) => {
-        const connection = (member.connection = HttpConnection.of(socket));
-        connection.user = user;
-        connection.pooled = {
-          address,
-          dialer,
-          close: () => {
-            if (member.connection === connection) this.remove(member);
-          },
-        };
-        this.mayMultiplex = connection.isMultiplexed;
-        callback(null, socket);
-        if (!connection.isMultiplexed) this.endOpening(member);
+    this.further.target = target;
+    this.dialer.dial(target, latestCall, user.upstream).then(
+      (connected) => {
+        const { isMultiplexed } = this.attach(member, connected, user);
+        this.mayMultiplex = isMultiplexed;
+        if (this.offersHttp2) user.upstream.hasHttp2 = isMultiplexed;
+        callback(null, connected.socket);
+        if (!isMultiplexed && this.opening) this.endOpening(this.opening.member);
       },
       (error: unknown) => {
         callback(error as Error);
       },
     );
+  }
+
+  private attach(member: Member, { address, socket }: Connected, user: HttpConnection["user"]): HttpConnection {
+    const connection = (member.connection = HttpConnection.of(socket));
+    const close = (): void => {
+      if (member.connection === connection) this.remove(member);
+    };
+    connection.user = user;
+    connection.pooled = { address, dialer: this.dialer, close };
+    return connection;
   }
 
   private stopSharing(member: Member): void {
@@ -150,4 +207,8 @@ export class OriginPool {
     if (this.members.size === 0) this.idleTimer = setTimeout(this.onIdle, IDLE_MS).unref();
     this.endOpening(member);
   }
+}
+
+function isLane({ connection }: Member): boolean {
+  return connection instanceof HttpConnection && connection.isMultiplexed;
 }

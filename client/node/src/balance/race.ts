@@ -72,10 +72,10 @@ export class Race {
     const onSilence = (): void => {
       // If two addresses are late in their handshakes, the service is probably busy.
       const handshakes = [...this.pending.values()].filter(({ connecting }) => !connecting).length;
-      if (handshakes > 1 && upstream.connectMs > 0) this.timer = setTimeout(next, BUSY_WAIT_MS);
+      if (handshakes > 1 && upstream.connectMs > 0) this.timer = setTimeout(next, BUSY_WAIT_MS).unref();
       else next();
     };
-    this.timer = setTimeout(onSilence, Math.min(Math.max(STAGGER_MS, 2 * upstream.connectMs), BUSY_WAIT_MS));
+    this.timer = setTimeout(onSilence, Math.min(Math.max(STAGGER_MS, 2 * upstream.connectMs), BUSY_WAIT_MS)).unref();
     try {
       this.pending.set(address, this.connect(address, onConnect));
     } catch (error) {

@@ -34,6 +34,8 @@ export class Upstream {
   /** How long the latest connection took to open, or zero. */
   connectMs = 0;
   openedAt = 0;
+  /** Whether the latest connection that offered HTTP/2 got it. */
+  hasHttp2: boolean | undefined;
   /** When the token bucket is full again. */
   private fullAt = 0;
   private spares = 0;
