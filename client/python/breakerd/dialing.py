@@ -67,6 +67,7 @@ class Dial:
         self._untried = [each for each in self._answer if not allowed or each.name in allowed] or self._answer[:]
         self._pending: dict[Address, tuple[float, InstanceCall | None]] = {}
         self._cut: dict[Address, float] = {}  # The seconds after which `run` gave up on a pending attempt.
+        self._is_time_known = upstream.connect_time > 0
         self._previous: Address | None = None
         self._timeout = timeout
         self._until = monotonic() + (math.inf if timeout is None else timeout)
@@ -121,7 +122,7 @@ class Dial:
 
     def extra_patience(self, handshakes: int) -> float:
         """Returns further seconds to wait. If two addresses are late in their handshakes, the service is probably busy."""
-        return min(BUSY_WAIT, (self.time_left() or math.inf) * 2 / 3) if handshakes > 1 and self._upstream.connect_time else 0
+        return min(BUSY_WAIT, (self.time_left() or math.inf) * 2 / 3) if handshakes > 1 and self._is_time_known else 0
 
     def begin(self) -> Address:
         """Starts an attempt. It counts as a call in flight, which spreads simultaneous connections."""

@@ -14,6 +14,7 @@ from breakerd.tasks import Task
 
 LANES_MAX = 6  # A few callers then reach most pods of a small service.
 WAIT = 0.1  # Seconds. That covers a handshake within a region, and a call then takes a busy connection.
+READ_TIME = 0.005  # Seconds to read the frames that have already arrived. Nothing shows how many TLS has buffered.
 TIMEOUT = 10.0  # Seconds to open a further connection.
 RETRY_PAUSE = 5.0  # Seconds after a further connection has failed, or has found no address.
 
@@ -57,7 +58,7 @@ class Opening:
 async def least_busy(pool: Any, request: Any, route: Route) -> Any:
     """Returns the connection for a call, if the name has one with HTTP/2. Ties go to the oldest, so the others can close."""
     origin = request.url.origin
-    if not (lanes := pool.lanes(origin)):
+    if not (lanes := await _open_lanes(pool, request)):
         return None
     if (load := min(map(_load, lanes))) > 0:
         pending = [each for each in pool.openings if each.origin == origin]
@@ -68,8 +69,20 @@ async def least_busy(pool: Any, request: Any, route: Route) -> Any:
             opening.waiting += 1
             with anyio.move_on_after(opening.awaited_until - monotonic()):
                 await opening.ended.wait()
-            lanes = pool.lanes(origin)
+            lanes = await _open_lanes(pool, request)
     return min(lanes, key=_load, default=None)
+
+
+async def _open_lanes(pool: Any, request: Any) -> list[Any]:
+    """Returns the connections, of which the least busy is open. A server may close one while the others have the calls."""
+    lanes: list[Any] = pool.lanes(request.url.origin)
+    for _ in range(len(lanes) if len(lanes) > 1 else 0):
+        if not lanes or not (best := min(lanes, key=_load)).has_unread_frames():
+            break
+        with anyio.move_on_after(READ_TIME):
+            await best.read_frames(request)
+        lanes = pool.lanes(request.url.origin)
+    return lanes
 
 
 def _open_further(pool: Any, request: Any, route: Route, lanes: list[Any], pending: list[Opening]) -> Opening | None:

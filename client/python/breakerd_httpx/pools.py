@@ -171,13 +171,13 @@ class _Connection(_Mixin):  # type: ignore[misc]
     _usage: Usage
 
     def is_available(self) -> bool:
-        return bool(super().is_available()) and self._usage.takes_calls()
+        return bool(super().is_available()) and self._usage.takes_calls() and not self._usage.is_being_checked
 
     def is_idle(self) -> bool:
-        return not self._usage.calls and bool(super().is_idle())
+        return not self._usage.is_used() and bool(super().is_idle())
 
     def has_expired(self) -> bool:
-        return not self._usage.calls and (self._usage.is_drained() or bool(super().has_expired()))
+        return not self._usage.is_used() and (self._usage.is_drained() or bool(super().has_expired()))
 
 
 class _SyncConnection(_Connection):
@@ -225,6 +225,32 @@ class _AsyncConnection(_Connection):
 
     def has_http2(self) -> bool:
         return isinstance(self._connection, self._usage.core.AsyncHTTP2Connection)
+
+    def has_unread_frames(self) -> bool:
+        """Returns whether the server has written to an idle HTTP/2 connection, which httpcore does not read."""
+        protocol = self._connection
+        return (
+            not self._usage.calls
+            and hasattr(protocol, "_network_stream")
+            and protocol._network_stream.get_extra_info("is_readable")
+            and not first_difference(protocol, "_read_incoming_data(request)", "_receive_remote_settings_change(event)")
+        )
+
+    async def read_frames(self, request: object) -> None:
+        """Reads those until it is cancelled. It ends by retiring the connection, if the server has closed that."""
+        protocol, self._usage.is_being_checked = self._connection, True
+        try:
+            with suppress(Exception):
+                while True:
+                    events = {type(event).__name__: event for event in await protocol._read_incoming_data(request)}
+                    if "ConnectionTerminated" in events:
+                        break
+                    if "RemoteSettingsChanged" in events:
+                        await protocol._receive_remote_settings_change(events["RemoteSettingsChanged"])
+        finally:
+            self._usage.is_being_checked = False
+        if self._usage.link:
+            self._usage.link.is_retired = True
 
     def _end_call(self, call: object, error: BaseException | None = None) -> None:
         """httpcore leaves the HTTP/2 stream of a lost attempt open, and never returns the window that its answer uses.

@@ -22,6 +22,7 @@ class Usage:
         self.port: int = origin.port
         self.calls: dict[object, Route | None] = {}
         self.unanswered = 0  # The async calls that wait for their headers.
+        self.is_being_checked = False  # Whether a call reads it, to learn if the server has closed it.
         self.link: Link | None = None
         self._lock = lock
 
@@ -56,6 +57,10 @@ class Usage:
         if route and isinstance(error, self.core.ConnectionNotAvailable):
             route.leave()
         return route
+
+    def is_used(self) -> bool:
+        """Returns whether the pool must leave the connection open."""
+        return bool(self.calls) or self.is_being_checked
 
     def takes_calls(self) -> bool:
         """A retired connection does while it is busy and cannot be replaced. Calls would time out behind a long stream."""

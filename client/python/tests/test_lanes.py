@@ -1,6 +1,7 @@
 """With `balance`, the parallel calls of an async client use several HTTP/2 connections."""
 
 import asyncio
+import socket
 import ssl
 
 import anyio
@@ -56,6 +57,14 @@ class Lanes:
         self.fake._weights = lambda *_: (Weights({f"{C}:{self.pods.port}": Standing(1e-9)}), None)
         self.overlap(self.caller(), 2)
         self.assertEqual(sorted(self.pods.accepted), [A, B])
+
+    def test_one_that_the_server_has_closed_gets_no_call(self):
+        lines, serve = {}, self.pods.serve_http2
+        self.patch(self.pods, serve_http2=lambda line, seen: serve(lines.setdefault(seen["connection"], line), seen))
+        self.overlap(http := self.caller(limit=4), 2)
+        socket.socket.shutdown(lines[0], socket.SHUT_RDWR)
+        wait_for("the server to close it", lambda: 0 not in self.pods.open)
+        self.assertEqual(self.connections(http, 200), [1])
 
     def test_streams_add_none(self):
         http = self.caller()

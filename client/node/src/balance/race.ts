@@ -26,13 +26,16 @@ export class Race {
   readonly failures = new Map<string, Outcome>();
   private readonly pending = new Map<string, Socket>();
   private readonly errors: Error[] = [];
+  private readonly isTimeKnown: boolean;
   private timer: NodeJS.Timeout | undefined;
 
   constructor(
     private readonly addresses: Iterator<string, void>,
     private readonly upstream: Upstream,
     private readonly connect: (address: string, callback: OnConnect) => Socket,
-  ) {}
+  ) {
+    this.isTimeKnown = upstream.connectMs > 0;
+  }
 
   async run(expiry: Promise<never>): Promise<Connected> {
     try {
@@ -72,7 +75,7 @@ export class Race {
     const onSilence = (): void => {
       // If two addresses are late in their handshakes, the service is probably busy.
       const handshakes = [...this.pending.values()].filter(({ connecting }) => !connecting).length;
-      if (handshakes > 1 && upstream.connectMs > 0) this.timer = setTimeout(next, BUSY_WAIT_MS).unref();
+      if (handshakes > 1 && this.isTimeKnown) this.timer = setTimeout(next, BUSY_WAIT_MS).unref();
       else next();
     };
     this.timer = setTimeout(onSilence, Math.min(Math.max(STAGGER_MS, 2 * upstream.connectMs), BUSY_WAIT_MS)).unref();
