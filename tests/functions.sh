@@ -14,7 +14,7 @@ optimized=(--locked --profile sim --package breaker-core --package breaker-agent
 
 # Clippy's arguments. `--all-targets` leaves out the test programs that the first tier does not build.
 # shellcheck disable=SC2034 # The scripts that source this file use it.
-linted=(--locked --workspace --all-features --all-targets --test external --test kubernetes)
+linted=(--locked --workspace --all-features --all-targets --test={external,kubernetes,failure_modes,properties,rules,program})
 
 # Prints a command as a heading, runs it, and prints how long it took.
 step() {
