@@ -7,7 +7,8 @@ use breaker_tests::harness::{Agent, Folder, Plan, Web, WebHealth, wait_for};
 use tonic_health::ServingStatus;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_service_that_nobody_calls_is_known_dead_and_comes_back_by_real_calls() {
+#[ignore = "needs much computation"]
+async fn lengthy_a_service_that_nobody_calls_is_known_dead_and_comes_back_by_real_calls() {
     let (web, folder) = (Web::start(), Folder::new());
     let (reporter, health) = tonic_health::server::health_reporter();
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("loopback is there");

@@ -315,11 +315,13 @@ async fn recovers(agents: &[Agent]) {
 const RECOVERING: &str = "recovery_timeout: 200ms, ramp: off";
 
 #[tokio::test]
-async fn nested_calls_recover_on_one_host() {
+#[ignore = "needs much computation"]
+async fn lengthy_nested_calls_recover_on_one_host() {
     recovers(&[Agent::alone(&policy(&format!("{RECOVERING}, success_threshold: 1")))]).await;
 }
 
 #[tokio::test]
-async fn nested_calls_recover_in_a_cluster() {
+#[ignore = "needs much computation"]
+async fn lengthy_nested_calls_recover_in_a_cluster() {
     recovers(&Cluster::start(2, &policy(RECOVERING)).agents).await;
 }

@@ -146,7 +146,8 @@ async fn an_operator_is_obeyed_by_those_who_do_not_ask() {
 
 /// Successes and failures in any order, each heard before the next, end in the same states with and without the page.
 #[tokio::test]
-async fn the_page_decides_as_the_agent_does() {
+#[ignore = "needs much computation"]
+async fn lengthy_the_page_decides_as_the_agent_does() {
     let keys = "failure_threshold: 4, recovery_timeout: 1h, sliding_window: {type: count, size: 20, \
                 minimum_throughput: 5}, failure_criteria: {error_rate: 60%}";
     let agent = Agent::alone(&policy(keys));

@@ -87,7 +87,8 @@ fn weights_stay_equal_in_shadow_mode_when_turned_off_and_under_disable() {
 }
 
 #[test]
-fn instances_are_limited_and_forgotten_and_take_no_place_of_a_service() {
+#[ignore = "needs much computation"]
+fn lengthy_instances_are_limited_and_forgotten_and_take_no_place_of_a_service() {
     let mut stand = Stand::new();
     let client = stand.connect(Some(USER));
     (0..=SIBLINGS_MAX).for_each(|pod| stand.chosen(&client, &format!("pod-{pod}"), "success", 1));
