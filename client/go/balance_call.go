@@ -34,8 +34,9 @@ type balancedCall struct {
 	// The origin's mutex guards the rest.
 	pool                    *originPool
 	clone                   int
-	lane                    *http2Lane // The one that it has reserved, until it gets a connection.
-	body                    *heldBody  // Nil if the request can be repeated without it.
+	lane                    *http2Lane    // The one that it has reserved, until it gets a connection.
+	held                    connectionUse // That lane's connection, which stays open meanwhile.
+	body                    *heldBody     // Nil if the request can be repeated without it.
 	uses                    []connectionUse
 	current                 connectionUse // The zero value if the call has no connection that can be retired.
 	choice                  *choice       // Nil unless the call is reported for an address.

@@ -62,6 +62,8 @@ func (c *balancedCall) chooseLane(ctx context.Context) {
 			c.await(ctx, l.opened, wait)
 		}
 		if l.keptConnection != nil {
+			// If it closed now, each call on its way there would dial.
+			c.held, l.calls = l.connectionUse, l.calls+1
 			c.pool.clone, c.pool.latest = l.clone, l.keptConnection
 			return
 		}
@@ -98,6 +100,10 @@ func (c *balancedCall) leaveLane() {
 	if c.lane != nil {
 		c.lane.reserved--
 		c.lane = nil
+	}
+	if held := c.held; held.keptConnection != nil {
+		c.held, held.calls = connectionUse{}, held.calls-1
+		c.closeIfDrained(held)
 	}
 }
 

@@ -29,7 +29,7 @@ func (c *balancedCall) take(got httptrace.GotConnInfo) bool {
 		return false
 	}
 	at := now()
-	c.leaveLane()
+	defer c.leaveLane()
 	k := c.pool.find(got, c.clone, at)
 	c.current, c.isTraced = connectionUse{}, k != nil
 	c.choice.end(notSent)
