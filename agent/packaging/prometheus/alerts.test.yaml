@@ -107,6 +107,47 @@ tests:
               summary: "cart is slow or failing more than its baseline; root cause: pay"
               description: "`breakerctl status pay` shows its latency and failures."
               runbook: "file:///usr/share/doc/breakerd/runbooks.md#serviceunusual"
+  - name: instances that stay sick for five minutes raise one alert for a cluster, and a rolling deploy none
+    interval: 1m
+    input_series:
+      - {series: 'breakerd_instance_weight{service="pay", service_instance="p1", reason="failed", instance="a"}', values: '1x9 stale'}
+      - {series: 'breakerd_instance_weight{service="pay", service_instance="p1", reason="failed", instance="b"}', values: '0.1x9 stale'}
+      - {series: 'breakerd_instance_weight{service="pay", service_instance="p2", reason="failed", instance="b"}', values: '1 1 stale 1x6 stale'}
+      - {series: 'breakerd_instance_weight{service="breakerd", service_instance="p1", reason="failed", instance="a", exported_service="renamed"}', values: '1x9 stale'}
+      - {series: 'breakerd_instance_weight{service="rolled", service_instance="p1", reason="failed", instance="a"}', values: '1x4 stale'}
+      - {series: 'breakerd_instance_weight{service="rolled", service_instance="p2", reason="failed", instance="a"}', values: '_x2 1x4 stale'}
+      - {series: 'breakerd_instance_weight{service="rolled", service_instance="p3", reason="failed", instance="a"}', values: '_x4 1x4 stale'}
+      - {series: 'breakerd_instance_weight{service="muted", service_instance="p1", reason="failed", instance="a"}', values: '1x9'}
+      - {series: 'breakerd_alerts_muted{service="muted", instance="a"}', values: '1x20'}
+      - {series: 'breakerd_instance_weight{service="dead", service_instance="p1", reason="failed", instance="a"}', values: '1x9 stale'}
+      - {series: 'breakerd_state{service="dead", state="open", instance="a"}', values: '1x9 stale'}
+    promql_expr_test:
+      - expr: max without (alertstate, severity) (ALERTS{alertstate="firing", service!="dead"})
+        eval_time: 4m
+        exp_samples: []
+      - expr: max without (alertstate, severity) (ALERTS{alertstate="firing"})
+        eval_time: 5m
+        exp_samples:
+          - {labels: '{alertname="ServiceHasSickInstances", service="pay"}', value: 1}
+          - {labels: '{alertname="ServiceHasSickInstances", service="renamed"}', value: 1}
+          - {labels: '{alertname="ServiceRefused", service="dead"}', value: 1}
+      - expr: count_over_time(ALERTS{service=~"rolled|muted"}[20m]) or ALERTS
+        eval_time: 12m
+        exp_samples: []
+    alert_rule_test:
+      - eval_time: 9m
+        alertname: ServiceHasSickInstances
+        exp_alerts:
+          - exp_labels: {severity: warning, service: pay}
+            exp_annotations:
+              summary: "pay has had 2 sick instances for over five minutes"
+              description: "It needs a repair, even if callers avoid it. `breakerctl explain pay` names it."
+              runbook: "file:///usr/share/doc/breakerd/runbooks.md#servicehassickinstances"
+          - exp_labels: {severity: warning, service: renamed}
+            exp_annotations:
+              summary: "renamed has had 1 sick instance for over five minutes"
+              description: "It needs a repair, even if callers avoid it. `breakerctl explain renamed` names it."
+              runbook: "file:///usr/share/doc/breakerd/runbooks.md#servicehassickinstances"
   - name: a lasting limit raises one alert, unless the service is silenced or open
     interval: 1m
     input_series:

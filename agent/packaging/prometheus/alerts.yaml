@@ -217,6 +217,20 @@ groups:
             label_replace(breakerd:page, "service", "$1", "path", "(.+)"), "service_namespace", "$1", "path", "(.+)[*].+"
           )
 
+      # When any host has last named each outlier. One that fails only some calls comes and goes, so gaps of 90 s are bridged.
+      - record: breakerd:sick_instance_seen_at
+        expr: |
+          time() * group by (service, service_namespace, service_instance) (label_replace(
+            breakerd_instance_weight
+              unless ignoring (service_instance, reason) breakerd:service_silenced
+              unless on (job, instance) breakerd_sick == 1,
+            "service", "$1", "exported_service", "(.+)"
+          ))
+      - record: breakerd:sick_instance_due_at
+        expr: |
+          breakerd:sick_instance_due_at and max_over_time(breakerd:sick_instance_seen_at[90s])
+          or breakerd:sick_instance_seen_at + 300
+
       - alert: ServiceRefused
         expr: max by (service, service_namespace) (breakerd:service_alert{symptom="refused"})
         labels: {severity: warning}
@@ -252,6 +266,18 @@ groups:
           summary: "{{ $labels.service }} began to recover about {{ $value }} times in 30 minutes, and keeps failing again"
           description: "`breakerctl events {{ $labels.service }}` shows how much traffic it had when it failed."
           runbook: "file:///usr/share/doc/breakerd/runbooks.md#serviceflaps"
+      # One alert for each service. A removed pod is named for three minutes, so a rolling deploy raises none.
+      - alert: ServiceHasSickInstances
+        expr: |
+          count by (service, service_namespace) (
+            breakerd:sick_instance_due_at <= max_over_time(breakerd:sick_instance_seen_at[90s])
+          )
+          unless on (service) last_over_time(breakerd:service_alert{symptom!="flaps"}[2m])
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.service }} has had {{ $value }} sick instance{{ if ne $value 1.0 }}s{{ end }} for over five minutes"
+          description: "It needs a repair, even if callers avoid it. `breakerctl explain {{ $labels.service }}` names it."
+          runbook: "file:///usr/share/doc/breakerd/runbooks.md#servicehassickinstances"
       # It waits longer than ServiceRefused, which replaces it, and longer than a warning outlasts the last call.
       - alert: ServiceUnusual
         expr: |
