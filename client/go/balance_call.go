@@ -25,7 +25,7 @@ type balancedCall struct {
 	permit         *permitState
 	deadline       time.Duration // The caller's or the policy's, or zero.
 	handshakeStart func()        // The program's hook, or nil.
-	detour         *detour       // Nil unless the call is a second attempt.
+	detour         *detour       // Nil unless the call is a second attempt or a test.
 	opening        *http2Lane    // Nil unless the call only opens a further connection.
 	onlyAddress    string        // The one that it may dial then, or empty for any.
 
@@ -125,6 +125,7 @@ func (c *balancedCall) prepare(sent *http.Request, body *heldBody) int {
 	defer c.origin.mutex.Unlock()
 	at := now()
 	if c.pool == nil {
+		c.planTest(at)
 		c.pool = c.origin.poolOf(c.sender, at)
 		c.pool.calls++
 	}

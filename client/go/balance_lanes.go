@@ -37,7 +37,7 @@ func (l *http2Lane) load() int {
 	return l.reserved + l.unanswered
 }
 
-// spreads is false for a second attempt, whose spare sender has one connection for each address.
+// spreads is false for a second attempt or a test, whose spare sender has one connection for each address.
 func (c *balancedCall) spreads() bool {
 	return c.sender.ownsConnections() && c.detour == nil && !c.sender.base.DisableKeepAlives
 }

@@ -31,6 +31,7 @@ type origin struct {
 	nextSweep   time.Duration
 	offered     []string      // The latest answer's addresses of the family in use.
 	connectTime time.Duration // Of the latest connection.
+	tests       addressTests
 	retirements
 }
 

@@ -336,6 +336,10 @@ func (l *link) receive(line fields) {
 		if t != nil {
 			t.receiveWeight(line)
 		}
+	case "test":
+		if t != nil {
+			t.receiveTest(line)
+		}
 	case "weights":
 		if t != nil {
 			t.receiveWeights(line)

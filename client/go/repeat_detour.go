@@ -1,14 +1,17 @@
 package breakerd
 
 // Keeps a second attempt away from the connection and the address of the first. net/http cannot be told which pooled
-// connection to take, so each address has a spare sender that only second attempts use.
+// connection to take, so each address has a spare sender that only second attempts and tests use.
 
 import "slices"
 
 const sparesMax = 256 // Of one base.
 
 // detour has the addresses of both attempts. One that is unknown, or cannot be chosen, is empty.
-type detour struct{ from, to string }
+type detour struct {
+	from, to string
+	isTest   bool // Whether it leads a first attempt to an avoided address instead.
+}
 
 func (c *balancedCall) noteDial(address string) {
 	c.origin.mutex.Lock()
@@ -54,7 +57,7 @@ func (d *detour) skipped(offered []string, tried map[string]bool) map[string]boo
 
 // isMissedBy returns whether a connection to this address must not stay in the spare sender.
 func (d *detour) isMissedBy(address string) bool {
-	return d != nil && d.to != "" && d.to != address
+	return d != nil && (d.isTest || d.to != "" && d.to != address)
 }
 
 // spareFor returns the sender itself if its base cannot be cloned.

@@ -17,6 +17,7 @@ const (
 // weights is the copy of the agent's guidance for the instances of one service. It never changes.
 type weights struct {
 	instances map[string]guidance // Those that differ from a healthy one.
+	toTest    map[string]bool     // Those that no call has reached since their failures.
 	guardsAll bool
 	slowAfter time.Duration // Zero if no call is overdue.
 	spread    float64       // The share of calls that ignore all weights but zero.
@@ -56,6 +57,7 @@ type subscription struct {
 	longest  atomic.Int64 // The longest list since then.
 	stated   int64
 	incoming map[string]guidance
+	toTest   map[string]bool // Those that arrive with the incoming weights.
 }
 
 func (l *link) instancesOf(service *Service) *instanceTable {
@@ -125,16 +127,28 @@ func (t *tally) receiveWeight(line fields) {
 	}
 }
 
+func (t *tally) receiveTest(line fields) {
+	s := &t.subscription
+	if s.toTest == nil {
+		s.toTest = map[string]bool{}
+	}
+	if len(s.toTest) < weightsMax {
+		s.toTest[line.text(2)] = true
+	}
+}
+
 func (t *tally) receiveWeights(line fields) {
 	s := &t.subscription
-	t.instances.follow(&weights{instances: s.incoming, guardsAll: line.text(2) == "1", slowAfter: line.duration(3), spread: line.share(4)})
-	s.incoming = nil
+	t.instances.follow(&weights{
+		instances: s.incoming, toTest: s.toTest, guardsAll: line.text(2) == "1", slowAfter: line.duration(3), spread: line.share(4),
+	})
+	s.incoming, s.toTest = nil, nil
 }
 
 // loseWeights also discards the unsent reports, which the next agent may not understand.
 func (t *tally) loseWeights() {
 	t.subscription.sent.Store(0)
-	t.subscription.incoming = nil
+	t.subscription.incoming, t.subscription.toTest = nil, nil
 	t.instances.follow(nil)
 	t.instances.drain(nil)
 }

@@ -418,7 +418,7 @@ export class Link implements Agent, ChoiceChannel, Decider, Endpoints, Listener,
       [tally.use.mode, tally.use.maxConcurrent] = [line[2], Number(line[3] ?? 0)];
       tally.use.service.reserve.adopt([Number(line[4] ?? 0), Number(line[5] ?? 0), Number(line[6] ?? 0)]);
       this.pool.wake();
-    } else if (verb === "weight" || verb === "weights") {
+    } else if (verb === "weight" || verb === "test" || verb === "weights") {
       tally?.balancer?.receive(line);
     } else if (verb === "forget" && tally) {
       tally.decision = undefined;

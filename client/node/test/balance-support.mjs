@@ -67,8 +67,9 @@ export async function startPods(context, protocol, count, agentOptions) {
     fetch: guard({ balance: protocol === "http" || { tls: { ...TLS } } }),
     get: async (path = "", init) => (await site.fetch(`${site.url}/${path}`, init)).text(),
     open: () => site.sockets.filter(({ destroyed }) => !destroyed).length,
-    weigh(values, { spread = 0, slowMs = 0 } = {}) {
+    weigh(values, { spread = 0, slowMs = 0, tests = [] } = {}) {
       const lines = values.map((value, at) => `weight\tpay\t127.0.0.${at + 1}:${site.port}\t${value * 1e6}\t0\t0\n`);
+      lines.push(...tests.map((at) => `test\tpay\t127.0.0.${at + 1}:${site.port}\n`));
       weights = `${lines.join("")}weights\tpay\t0\t${slowMs * 1000}\t${spread * 1e6}`;
       agent.verbs.choosing();
       return agent.client.flush();

@@ -116,6 +116,37 @@ for (const protocol of ["http", "https", "h2"]) {
     { isAway: true },
   );
 
+  check("one call a minute tests an address, if the agent asks for that", 2, async (site, context) => {
+    const advance = stopClock(context);
+    await site.weigh([1, 0]);
+    assert.equal(await repeat(1, site.get), "0");
+    await site.weigh([], { tests: [1, 7] });
+    assert.equal(await repeat(24, site.get), `${"0".repeat(10)}1${"0".repeat(13)}`);
+    await until(() => site.open() === 1);
+    advance(45_000);
+    assert.equal(await repeat(2, site.get), "00");
+    await site.weigh([1, 0]);
+    advance(30_000);
+    assert.equal(await repeat(1, site.get), "0");
+    await site.weigh([], { tests: [1] });
+    assert.equal(await repeat(2, site.get), "10");
+  });
+
+  check("a test takes another address if its own refuses or has left the name", 3, async (site) => {
+    await site.weigh([1, 0, 0]);
+    await repeat(11, site.get);
+    site.pods[1].listener.close();
+    await site.weigh([1, 1, 0], { tests: [1] });
+    assert.equal(await repeat(11, site.get), "0".repeat(11));
+    site.answer.pop();
+    await site.weigh([1, 0], { tests: [2] });
+    assert.equal(await repeat(2, site.get), "00");
+    assert.deepEqual(
+      (await site.chosen()).filter((call) => call !== "127.0.0.1 success"),
+      ["127.0.0.2 failure"],
+    );
+  });
+
   check("kept connections follow the weights, and each call counts once", 2, async (site) => {
     for (const [weights, spread, expected] of [
       [[1, 0], 0, "0"],

@@ -86,6 +86,7 @@ class Route:
         self.trail, self.detour = trail, detour
         self._client, self._exchange = client, exchange
         self.has_pool = False  # Whether the adapter has seen the request's pool.
+        self.tested: str | None = None  # The avoided address that the request tests.
         self._scope = attempt_scope.get()
 
     def __enter__(self) -> Route:
@@ -105,6 +106,13 @@ class Route:
         """Returns the weights, if there is a choice."""
         service = self._exchange.permit._service() if len(addresses) > 1 else None
         return None if service is None else Weighing(self._client, service.path, addresses)
+
+    def plan_test(self, host: str, port: int) -> bool:
+        """Returns whether the request is a test, which needs a connection of its own."""
+        upstream = None if self.detour else self._client._upstreams.known(host, port)
+        weighing = upstream and self.weighing(upstream.addresses)
+        self.tested = upstream.take_test(weighing.to_test()) if upstream and weighing else None
+        return self.tested is not None
 
     def reuse(self, link: Link) -> None:
         """Like `use`, for a kept connection. If that is retired afterwards, the call should leave it."""

@@ -129,7 +129,10 @@ class Dial:
         family = self._next_family()
         untried = {address.name: address for address in self._untried if address.family == family}
         weighing = self._route.weighing(self._names(family))
-        self._previous = address = untried[weighing.pick(untried) if weighing else next(iter(untried))]
+        if self._route.tested in untried:
+            self._previous = address = untried[self._route.tested]
+        else:
+            self._previous = address = untried[weighing.pick(untried) if weighing else next(iter(untried))]
         call = weighing.begin(address.name) if weighing else None
         if call:
             # A healthy handshake can take longer than the slowest call.
@@ -147,7 +150,9 @@ class Dial:
         self._end(address, NOT_MADE)
         self._end_all(self._upstream.connect_time)
         self._upstream.family, self._upstream.addresses = address.family, self._names(address.family)
-        return Link(self._upstream, address.name)
+        link = Link(self._upstream, address.name)
+        link.is_retired = address.name == self._route.tested  # One good call does not show a repair.
+        return link
 
     def fail(self, address: Address, error: Exception) -> None:
         """Reports a failure of the address, which is no call of the service."""

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import threading
+from collections.abc import Iterable
 from time import monotonic
 
 from .attempt_scope import OVERTAKEN
@@ -22,6 +23,8 @@ class Upstream:
         self._tokens, self._spares = TOKENS_MAX, 0
         self._slowest_us = 0.0  # Of the recent successes.
         self._bad_share = 0.0  # Of the calls that follow a success on their connection.
+        self._calls_since_test = 0
+        self._tested_at: dict[str, float] = {}
 
     def is_bad(self, outcome: int, kind: str | None, took_us: int) -> bool:
         """Returns whether a call speaks against its connection."""
@@ -57,6 +60,19 @@ class Upstream:
         self._spares -= is_granted
         return is_granted
 
+    def take_test(self, due: Iterable[str]) -> str | None:
+        """Counts a call, and returns the address that it should test, if any."""
+        self._calls_since_test += 1
+        if self._calls_since_test <= CALLS_BETWEEN_TESTS:
+            return None
+        for address in due:
+            now, tested_at = monotonic(), self._tested_at
+            if address not in tested_at or now - tested_at[address] >= TEST_INTERVAL:
+                self._calls_since_test = 0
+                self._tested_at = {each: at for each, at in tested_at.items() if now - at < TEST_INTERVAL} | {address: now}
+                return address
+        return None
+
 
 class Upstreams:
     """The names to which connections were opened recently."""
@@ -64,6 +80,10 @@ class Upstreams:
     def __init__(self) -> None:
         self._lock = threading.RLock()
         self._by_name: dict[tuple[str, int], Upstream] = {}
+
+    def known(self, host: str, port: int) -> Upstream | None:
+        """Returns the upstream of a name, if it has one."""
+        return self._by_name.get((host, port))
 
     def opening(self, host: str, port: int) -> Upstream:
         """Returns the upstream of a new connection, and forgets idle ones."""
@@ -82,5 +102,7 @@ CHANCE_MAX = 0.001  # A run of bad calls that is less likely than this is no acc
 SHARE_WEIGHT = 0.01  # The share covers about a hundred calls.
 DECAY = 0.9  # A slow success is forgotten after some dozens of quick ones.
 HANG_MIN_US = 50_000  # A busy event loop explains a shorter wait.
+TEST_INTERVAL = 60.0  # Seconds between the tests of one address.
+CALLS_BETWEEN_TESTS = 10  # A rare caller must not lose most of its calls to tests.
 IDLE_MAX = 120.0  # Seconds. A name that is in use gets a new connection sooner.
 UPSTREAMS_MAX = 1_024  # Ten times the connections of a default httpx client.

@@ -38,6 +38,11 @@ class Weighing:
         standings = {each: picker.standing(self._siblings.get(each)) for each in self._addresses if each not in tried}
         return {address for address, standing in standings.items() if standing.weight and not standing.is_failing}
 
+    def to_test(self) -> list[str]:
+        """Returns the addresses for which the agent asks for a test."""
+        names = self._weights.to_test
+        return [each for each in self._addresses if self._siblings.get(each).name in names] if names else []
+
     def begin(self, address: str) -> InstanceCall:
         """Starts a call to an address."""
         return InstanceCall(self._siblings, self._siblings.get(address), self._subscription)

@@ -30,6 +30,7 @@ class Weights(NamedTuple):
     slow_after: float = 0.0  # Seconds until a call is overdue. Zero means never.
     spread: float = 0.0  # The share of calls that ignore all weights but zero.
     is_local: bool = False  # Whether the process must judge the instances itself.
+    to_test: frozenset[str] = frozenset()  # The instances that no call has reached since their failures.
 
 
 class Subscription:
@@ -98,7 +99,9 @@ class WeightFeed:
         if not has_more:
             standings, self._arriving = self._arriving, {}
             if subscription := self.subscriptions.get(path):
-                subscription.weights = Weights(standings, bool(guards_all), slow_after_us / 1e6, spread_ppm / ALL_PPM)
+                to_test = frozenset(name.removesuffix(TEST_SUFFIX) for name in standings if name.endswith(TEST_SUFFIX))
+                weights = Weights(standings, bool(guards_all), slow_after_us / 1e6, spread_ppm / ALL_PPM, to_test=to_test)
+                subscription.weights = weights
                 subscription.is_awaited = False
 
     def frames(self, fields_of: Callable[[Call], tuple[object, ...]]) -> Iterator[bytes]:
@@ -133,6 +136,7 @@ class WeightFeed:
                 del self.subscriptions[path]
 
 
+TEST_SUFFIX = "\x1ftest"  # Of an entry that asks for a test of its instance.
 RENEW_AFTER, VALID_FOR, PUSHED_FOR = 5.0, 50.0, 60.0  # Seconds since a subscription was last renewed.
 REVIEW_MIN, REVIEW_MAX = 0.01, 0.04  # Seconds between searches for overdue calls.
 BALANCED_MAX = 4_096  # Services with instances.

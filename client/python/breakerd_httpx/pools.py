@@ -16,6 +16,7 @@ from .quick_start import Converted, with_quick_start
 from .usage import AsyncBody, Body, Usage
 
 DETOUR = "breakerd_detour"  # The extension of a second attempt's request.
+TEST = "breakerd_test"  # That of a test, until it has its connection.
 POOL_NEEDS = (
     *("_assign_requests_to_connections()", "create_connection(origin)"),
     *("_connections", "_max_connections", "_max_keepalive_connections", "_optional_thread_lock", "_requests"),
@@ -73,6 +74,10 @@ def _missing_in(core: Any, pool: object) -> str | None:
 class _Pool(_Mixin):  # type: ignore[misc]
     _has_detours = False
 
+    def handle_request(self, request: Any) -> Any:
+        self._plan_test(request)
+        return super().handle_request(request)
+
     def _assign_requests_to_connections(self) -> Any:
         closing = self._assign_detours() if self._has_detours else []
         return closing + super()._assign_requests_to_connections()
@@ -86,6 +91,13 @@ class _Pool(_Mixin):  # type: ignore[misc]
         """Returns whether it may open no further connection."""
         return bool(len(self._connections) >= self._max_connections)
 
+    def _plan_test(self, request: Any) -> bool:
+        """Marks a request that tests an avoided address, and returns whether it does."""
+        route, origin = routing.get(), request.url.origin
+        if is_test := route is not None and route.plan_test(origin.host.decode("ascii"), origin.port):
+            self._has_detours, request.extensions = True, {**request.extensions, TEST: True}
+        return is_test
+
     def _has_room_for(self, detour: Detour) -> bool:
         with self._optional_thread_lock:
             self._has_detours = True
@@ -94,23 +106,34 @@ class _Pool(_Mixin):  # type: ignore[misc]
             return not self.is_full() or any(each.is_idle() or _suits(each, detour) for each in self._unreserved())
 
     def _assign_detours(self) -> list[Any]:
-        """Keeps second attempts from the first available connection. Returns the idle connections that have made room."""
-        closing, is_behind_others = [], False
+        """Keeps second attempts and tests from the first available connection. Returns the idle ones that have made room."""
+        closing: list[Any] = []
+        is_behind_others = False
         for queued in [request for request in self._requests if request.is_queued()]:
             detour, origin = queued.request.extensions.get(DETOUR), queued.request.url.origin
-            if detour is None:
+            is_test = queued.request.extensions.pop(TEST, False)
+            free = self._unreserved() if (detour or is_test) and not is_behind_others else []
+            if detour:
+                suitable = (each for each in free if each.can_handle_request(origin) and _suits(each, detour))
+                connection = next(suitable, None) or self._open_at_once(origin, free, closing)
+                queued.assign_to_connection(connection or _NoConnection(_library_of(self)))
+            elif is_test and (connection := self._open_at_once(origin, free, closing)):
+                if isinstance(connection, _Connection):
+                    connection._usage.is_reserved = True
+                queued.assign_to_connection(connection)
+            else:
                 is_behind_others = True
-                continue
-            free = [] if is_behind_others else self._unreserved()
-            connection = next((each for each in free if each.can_handle_request(origin) and _suits(each, detour)), None)
-            if connection is None:
-                if self.is_full() and (idle := next((each for each in free if each.is_idle()), None)):
-                    self._connections.remove(idle)
-                    closing.append(idle)
-                if not self.is_full():
-                    self._connections.append(connection := self.create_connection(origin))
-            queued.assign_to_connection(connection or _NoConnection(_library_of(self)))
         return closing
+
+    def _open_at_once(self, origin: object, free: list[Any], closing: list[Any]) -> Any:
+        """Returns a new connection, if there is room or an idle one can make some."""
+        if self.is_full() and (idle := next((each for each in free if each.is_idle()), None)):
+            self._connections.remove(idle)
+            closing.append(idle)
+        if self.is_full():
+            return None
+        self._connections.append(connection := self.create_connection(origin))
+        return connection
 
     def _unreserved(self) -> list[Any]:
         """Leaves out the idle connections that another request is about to use."""
@@ -122,7 +145,7 @@ class _AsyncPool(_Pool):
     openings: set[Any]  # The further connections that are being opened.
 
     async def handle_async_request(self, request: Any) -> Any:
-        if (route := routing.get()) and not route.detour and self.lanes(request.url.origin):
+        if (route := routing.get()) and not route.detour and not self._plan_test(request) and self.lanes(request.url.origin):
             # Other programs should not pay for importing anyio.
             from .lanes import least_busy
 
@@ -171,7 +194,8 @@ class _Connection(_Mixin):  # type: ignore[misc]
     _usage: Usage
 
     def is_available(self) -> bool:
-        return bool(super().is_available()) and self._usage.takes_calls() and not self._usage.is_being_checked
+        usage = self._usage
+        return bool(super().is_available()) and usage.takes_calls() and not (usage.is_being_checked or usage.is_reserved)
 
     def is_idle(self) -> bool:
         return not self._usage.is_used() and bool(super().is_idle())

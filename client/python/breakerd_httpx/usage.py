@@ -23,6 +23,7 @@ class Usage:
         self.calls: dict[object, Route | None] = {}
         self.unanswered = 0  # The async calls that wait for their headers.
         self.is_being_checked = False  # Whether a call reads it, to learn if the server has closed it.
+        self.is_reserved = False  # Whether a test is opening it, so that no other call may wait for it.
         self.link: Link | None = None
         self._lock = lock
 
@@ -45,6 +46,7 @@ class Usage:
 
     def opened(self, link: Link | None) -> None:
         """Attributes the calls that have waited for the connection."""
+        self.is_reserved = False
         if opener := routing.get():
             self.link = link = link or Link(opener.upstream(self.host, self.port))
             for route in filter(None, self.calls.copy().values()):

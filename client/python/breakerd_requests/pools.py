@@ -57,9 +57,11 @@ class _Pool(urllib3.HTTPConnectionPool):
         super()._put_conn(conn)
 
     def _assign_call(self, connection: Any, route: Route) -> None:
-        if link := _link_of(connection):
+        link = _link_of(connection)
+        is_test = (link is None or link.address is not None) and route.plan_test(self.host, self.port)
+        if link:
             route.reuse(link)
-            if route.detour.accepts(link) if route.detour else not link.is_retired:
+            if route.detour.accepts(link) if route.detour else not (link.is_retired or is_test):
                 return
             route.leave()
             connection.close()

@@ -9,7 +9,7 @@ import { type Agent, enclosingPermit, type Permit } from "../permit";
 import { alternativesAmong, beginAt } from "./addresses";
 import type { HttpConnection } from "./connection";
 import type { Dialer, DialingCall } from "./dialer";
-import { OVERTAKEN, upstreamOf } from "./upstream";
+import { OVERTAKEN, type Upstream, upstreamOf } from "./upstream";
 
 /** What the calls of one guarded fetch share. */
 export interface Adapter {
@@ -29,6 +29,8 @@ export class BalancedCall implements DialingCall {
   dialer: Dialer | undefined;
   /** Whether the current response has arrived in full. */
   isReceived = false;
+  /** The avoided address that the current request tests. */
+  tested: string | undefined;
   /** Where the current request was sent, or else where it first tried to connect. */
   private address: string | undefined;
   private origin: string;
@@ -86,6 +88,15 @@ export class BalancedCall implements DialingCall {
   /** Begins the second attempt. */
   another(permit: Permit): BalancedCall {
     return new BalancedCall(this.adapter, permit, this.service, this.firstOrigin, this);
+  }
+
+  /** Returns whether the current request is a test, which needs a connection of its own. */
+  planTest(upstream: Upstream, offered: readonly string[]): boolean {
+    const mayTest = offered.length > 1 && this.hasInstances && !this.isSecond;
+    this.tested = mayTest
+      ? upstream.takeTest(offered, this.balancer().feed?.weights?.toTest, performance.now())
+      : undefined;
+    return this.tested !== undefined;
   }
 
   accepts(connection: HttpConnection): boolean {

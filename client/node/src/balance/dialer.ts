@@ -25,6 +25,8 @@ export interface DialingCall {
   /** Returns the addresses that suit it, or all if none does. */
   narrow(addresses: string[]): string[];
   dialing(address: string): void;
+  /** The address to try first, if the name still has it. */
+  readonly tested?: string | undefined;
   /** Whether no request needs the connection, so that it must not keep the process alive. */
   readonly isFurther?: boolean;
 }
@@ -67,7 +69,7 @@ export class Dialer {
     if (choices > 1) await balancer().feed?.request(choices);
     const busy: Instance[] = [];
     const race = new Race(
-      this.order(call.narrow(preferred), call.isFurther ? [] : others, balancer),
+      this.order(call.narrow(preferred), call.isFurther ? [] : others, balancer, call.tested),
       upstream,
       (address, callback) => {
         call.dialing(address);
@@ -98,7 +100,16 @@ export class Dialer {
   }
 
   /** The families take turns until one has connected. From then on, the other one is the last resort. */
-  private *order(current: string[], other: string[], balancer: () => Balancer): Generator<string, void> {
+  private *order(
+    current: string[],
+    other: string[],
+    balancer: () => Balancer,
+    first?: string,
+  ): Generator<string, void> {
+    if (first !== undefined && current.includes(first)) {
+      yield first;
+      current = current.filter((each) => each !== first);
+    }
     while (current[0] !== undefined) {
       const address = current.length > 1 ? pickAddress(balancer(), current) : current[0];
       yield address;

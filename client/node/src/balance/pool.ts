@@ -13,6 +13,7 @@ import { Dialer } from "./dialer";
 import { FurtherConnections, LANES_MAX } from "./further";
 import type { Connected } from "./race";
 import { connectorOf, type Dispatcher, type DispatchOptions, type OnConnect, type Target } from "./undici";
+import type { Upstream } from "./upstream";
 
 /** For how long requests wait to share a new connection. It allows for two silent addresses. */
 const SHARING_WAIT_MS = 1000;
@@ -40,6 +41,8 @@ export class OriginPool {
   private opening:
     { readonly member: Member; readonly waiting: (() => void)[]; readonly timer: NodeJS.Timeout } | undefined;
   private idleTimer: NodeJS.Timeout | undefined;
+  /** That of the latest connection. */
+  private upstream: Upstream | undefined;
 
   constructor(
     private readonly createClient: (options?: object) => Dispatcher,
@@ -52,6 +55,12 @@ export class OriginPool {
 
   dispatch(call: BalancedCall, options: DispatchOptions, handler: object, mayWait = true): void {
     call.dialer = this.dialer;
+    if (this.upstream && call.planTest(this.upstream, this.dialer.offered)) {
+      const single = this.add(call);
+      single.client.dispatch(options, handler);
+      this.remove(single);
+      return;
+    }
     // Tracers read the caller's context when undici creates the request.
     const later = (mayWaitAgain: boolean): (() => void) =>
       AsyncResource.bind(this.dispatch.bind(this, call, options, handler, mayWaitAgain));
@@ -176,6 +185,7 @@ export class OriginPool {
       if (member.connection === connection) this.remove(member);
     };
     connection.user = user;
+    this.upstream = user?.upstream;
     connection.pooled = { address, dialer: this.dialer, close };
     return connection;
   }

@@ -26,6 +26,8 @@ export interface ChoiceChannel {
 
 export interface Weights {
   readonly byName: ReadonlyMap<string, Weight>;
+  /** The instances that no call has reached since their failures. */
+  readonly toTest: ReadonlySet<string>;
   readonly guardsAll: boolean;
   readonly slowMs: number;
   readonly spread: number;
@@ -34,6 +36,7 @@ export interface Weights {
 export class WeightFeed {
   private latest: Weights | undefined;
   private incoming = new Map<string, Weight>();
+  private incomingTests = new Set<string>();
   private answering: Promise<void> | undefined;
   private session = 0;
   private renewedAt = 0;
@@ -62,11 +65,15 @@ export class WeightFeed {
       const [guardsAll, slowAfter, spread] = fields;
       this.latest = {
         byName: this.incoming,
+        toTest: this.incomingTests,
         guardsAll: guardsAll === "1",
         slowMs: parseMs(slowAfter) || Infinity,
         spread: Number(spread) / ALL_CALLS,
       };
       this.incoming = new Map();
+      this.incomingTests = new Set();
+    } else if (verb === "test") {
+      if (this.incomingTests.size < WEIGHTS_MAX) this.incomingTests.add(fields[0] ?? "");
     } else if (this.incoming.size < WEIGHTS_MAX) {
       const [name = "", weight, failing, guarded] = fields;
       this.incoming.set(name, {
@@ -90,6 +97,7 @@ export class WeightFeed {
     if (begins) {
       [this.session, this.latest] = [channel.choiceSession, undefined];
       this.incoming.clear();
+      this.incomingTests.clear();
       const answering = channel.flush().then(() => {
         if (this.answering === answering) this.answering = undefined;
       });
