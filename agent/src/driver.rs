@@ -289,7 +289,7 @@ impl Driver {
         let mut driver = Self {
             connections: BTreeMap::new(),
             subscriptions: Subscriptions::default(),
-            instances: Instances::default(),
+            instances: Instances::staggered(instances::stagger(&identity.node)),
             reductions: Reductions::default(),
             choosers: choosers::Choosers::default(),
             in_flight: InFlight::default(),

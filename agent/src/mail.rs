@@ -28,7 +28,7 @@ use crate::core::cluster::peers::Channel;
 use crate::core::digest::{Alert, FailureDigest, HostStatus, PeerReport};
 use crate::core::drill::DrillStatus;
 use crate::core::fleet::{Outages, RegionReport};
-use crate::core::instances::{Evidence, Faults};
+use crate::core::instances::{Evidence, Faults, LatestCalls};
 use crate::core::members::{AgentInfo, MemberView};
 use crate::core::name::{HostId, ServiceName};
 use crate::core::proxy::ProxyId;
@@ -146,12 +146,40 @@ pub enum Mail {
 /// What the driver sends to peers on the query plane.
 #[derive(Clone, Debug, PartialEq)]
 pub enum ToPeers {
-    Replication { to: Vec<SocketAddr>, message: Box<Replication> },
-    Report { to: ReportPeer, message: Box<ReportMessage> },
-    Copies { to: SocketAddr, message: CopyMessage },
-    Instances { to: Vec<SocketAddr>, host: HostId, service: ServiceName, evidence: Evidence, faults: Faults },
-    Pool { to: Vec<SocketAddr>, report: Box<RegionReport> },
-    Outages { to: Vec<SocketAddr>, outages: Outages },
+    Replication {
+        to: Vec<SocketAddr>,
+        message: Box<Replication>,
+    },
+    Report {
+        to: ReportPeer,
+        message: Box<ReportMessage>,
+    },
+    Copies {
+        to: SocketAddr,
+        message: CopyMessage,
+    },
+    Instances {
+        to: Vec<SocketAddr>,
+        host: HostId,
+        service: ServiceName,
+        evidence: Evidence,
+        faults: Faults,
+    },
+    /// Its latest calls to the outliers of a service.
+    LatestCalls {
+        to: Vec<SocketAddr>,
+        host: HostId,
+        service: ServiceName,
+        calls: LatestCalls,
+    },
+    Pool {
+        to: Vec<SocketAddr>,
+        report: Box<RegionReport>,
+    },
+    Outages {
+        to: Vec<SocketAddr>,
+        outages: Outages,
+    },
 }
 
 /// A request to ping a service.
@@ -230,6 +258,8 @@ pub enum GossipNews {
     Instances { host: HostId, service: ServiceName, evidence: Evidence },
     /// Those of its calls that it has made since their instances' faults began.
     Faults { host: HostId, service: ServiceName, faults: Faults },
+    /// A peer's latest calls to the outliers of a service.
+    LatestCalls { host: HostId, service: ServiceName, calls: LatestCalls },
     /// Another gateway's summary of its pool.
     Pool(Box<RegionReport>),
     /// The outages of global services in other pools, from a gateway of this one.

@@ -13,6 +13,7 @@ mod load;
 mod outliers;
 mod recent;
 mod record;
+mod runs;
 mod shortage;
 mod siblings;
 mod weight;
@@ -23,11 +24,12 @@ use std::time::Duration;
 use crate::name::{HostId, ServiceName};
 use crate::services::Services;
 use crate::time::MonoTime;
-pub use evidence::{Counts, Evidence, Instance, InstanceEvidence};
+pub use evidence::{AUDIENCE_MAX, Counts, Evidence, Instance, InstanceEvidence, LISTED_MAX};
 pub use guidance::{ChoiceGuidance, InstanceGuidance, is_weighted, observation_of};
 pub use outliers::{Faults, Outliers, Usage, spread_weight};
 pub use record::Observation;
-pub use siblings::{AUDIENCE_MAX, LISTED_MAX, Siblings};
+pub use runs::{LatestCall, LatestCalls, RunReport};
+pub use siblings::Siblings;
 pub use weight::Weight;
 
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -38,9 +40,15 @@ pub struct Instances {
     deadline: Option<MonoTime>,
     /// When a limit last kept an instance from being weighed.
     pub limited_at: Option<MonoTime>,
+    stagger: f64,
 }
 
 impl Instances {
+    /// `stagger` is from 0 to 1, and differs between hosts. A lower one tests an avoided instance sooner.
+    pub fn staggered(stagger: f64) -> Self {
+        Self { stagger, ..Self::default() }
+    }
+
     pub fn of(&self, service: &str) -> Option<&Siblings> {
         self.services.get(service)
     }

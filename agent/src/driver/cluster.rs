@@ -35,6 +35,7 @@ impl Driver {
             GossipNews::HostReport { from, message } => self.receive_report(now, from, *message),
             GossipNews::Copies { from, message } => self.receive_copies(now, from, message),
             GossipNews::Instances { host, service, evidence } => self.receive_instances(now, host, &service, evidence),
+            GossipNews::LatestCalls { host, service, calls } => self.receive_latest_calls(now, &host, &service, calls),
             GossipNews::Faults { host, service, faults } => self.receive_faults(now, host, &service, faults),
             GossipNews::Keys { host, status } => self.receive_keys(host, &status),
             GossipNews::Report { peer_report, way } => registry.receive(&mut context, &peer_report, way),

@@ -10,8 +10,9 @@ use super::Driver;
 use crate::core::breaker::state::StateKind;
 use crate::core::cluster::Authority;
 use crate::core::digest::Liveness;
+use crate::core::fnv::Fnv;
 use crate::core::instances::{
-    AUDIENCE_MAX, Evidence, Faults, Observation, Siblings, is_instance, is_weighted, observation_of,
+    AUDIENCE_MAX, Evidence, Faults, LatestCalls, Observation, Siblings, is_instance, is_weighted, observation_of,
 };
 use crate::core::name::{HostId, ServiceName};
 use crate::core::outcome::Outcome;
@@ -73,6 +74,20 @@ impl Driver {
         }
     }
 
+    pub(super) fn receive_latest_calls(
+        &mut self,
+        now: MonoTime,
+        host: &HostId,
+        service: &ServiceName,
+        calls: LatestCalls,
+    ) {
+        if self.takes_evidence(host, service)
+            && let Some(outliers) = self.instances.outliers_mut(service.as_str())
+        {
+            outliers.runs.receive(now, host, calls);
+        }
+    }
+
     fn takes_evidence(&self, host: &HostId, service: &ServiceName) -> bool {
         let authority =
             self.engine.config.policy_of(service).authority.unwrap_or(self.engine.config.cluster.authority.value);
@@ -87,14 +102,23 @@ impl Driver {
             if self.choosers.is_followed(&service) {
                 self.push_weights(now, &service);
             }
-            let is_shared = self.engine.config.policy_of(&service).instance_weights;
-            if let Some(evidence) = evidence.filter(|_| is_shared && !self.engine.registry.cluster().is_outlier()) {
-                let (to, host) = (self.audience(now, &service), self.engine.me());
-                let siblings = self.instances.of(service.as_str());
-                let faults = siblings.map(|of| of.outliers.faults(now, &evidence, of.weights())).unwrap_or_default();
-                // Lost evidence is replaced by the next.
-                self.engine.outlets.questions.try_send(ToPeers::Instances { to, host, service, evidence, faults }).ok();
+            if self.engine.config.policy_of(&service).instance_weights && !self.engine.registry.cluster().is_outlier() {
+                self.share_instances(now, service, evidence);
             }
+        }
+    }
+
+    /// A lost message is replaced by the next, or by the peer's own calls.
+    fn share_instances(&mut self, now: MonoTime, service: ServiceName, evidence: Option<Evidence>) {
+        if let Some(calls) = self.instances.outliers_mut(service.as_str()).and_then(|of| of.runs.share(now)) {
+            let (to, host, service) = (self.audience(now, &service), self.engine.me(), service.clone());
+            self.engine.outlets.questions.try_send(ToPeers::LatestCalls { to, host, service, calls }).ok();
+        }
+        if let Some(evidence) = evidence {
+            let (to, host) = (self.audience(now, &service), self.engine.me());
+            let siblings = self.instances.of(service.as_str());
+            let faults = siblings.map(|of| of.outliers.faults(now, &evidence, of.weights())).unwrap_or_default();
+            self.engine.outlets.questions.try_send(ToPeers::Instances { to, host, service, evidence, faults }).ok();
         }
     }
 
@@ -154,6 +178,7 @@ impl Driver {
             spread_ppm: ppm(guidance.spread),
             instances: instances.collect(),
             has_more: false,
+            to_test: guidance.to_test.iter().map(ToString::to_string).collect(),
         });
         self.choosers.update(now, service, &weights);
         weights
@@ -167,6 +192,11 @@ impl Driver {
         live.sort_by_cached_key(|of| (!callers.contains(&of.node), of.node < me));
         live.into_iter().take(AUDIENCE_MAX).map(|of| of.address).collect()
     }
+}
+
+/// Spreads the hosts' tests of an avoided instance. It follows from the name, so it needs no agreement.
+pub(super) fn stagger(node: &str) -> f64 {
+    f64::from(Fnv::of(node.as_bytes()).mixed() as u16) / f64::from(u16::MAX)
 }
 
 fn ppm(share: f64) -> u32 {

@@ -1,19 +1,35 @@
-//! Logs when an instance becomes an outlier, and when that is over.
+//! Follows and logs when an instance becomes an outlier, and when that is over.
 
 use breaker_client::text::brief;
 
 use super::Driver;
 use crate::core::name::ServiceName;
+use crate::core::outage::FirstFailure;
 use crate::core::time::MonoTime;
 use crate::encoding::millis;
+use crate::history::reductions::Ended;
 
 impl Driver {
     pub(super) fn update_reductions(&mut self, now: MonoTime, service: &ServiceName) {
         let Some(siblings) = self.instances.of(service.as_str()) else { return };
-        if siblings.weights().is_empty() || !self.engine.config.policy_of(service).instance_weights {
+        if siblings.outliers.names().is_empty() || !self.engine.config.policy_of(service).instance_weights {
             return;
         }
-        for instance in self.reductions.update(now, service, siblings) {
+        let begun = self.reductions.update(now, service, siblings);
+        let (failures, node) = (self.recorder.failures(), &self.engine.identity.node);
+        self.reductions.keep_first_failures(now, service.as_str(), |instance| {
+            let run = siblings.outliers.runs.of(instance).filter(|run| run.calls.failed > 0.0)?;
+            let latest = failures.by_kind(service).into_iter().filter(|of| of.counts).max_by_key(|of| of.last);
+            let of_run = FirstFailure {
+                node: run.first_host.as_ref().map_or_else(|| node.clone(), ToString::to_string),
+                kind: latest.filter(|_| run.first_host.is_none()).map(|of| of.kind.clone()),
+                ago: now.since(run.began),
+            };
+            // A partial fault has begun before its latest run.
+            let of_service = failures.first(&self.engine.registry, now, node, service);
+            [of_run].into_iter().chain(of_service).max_by_key(|first| first.ago)
+        });
+        for instance in begun {
             if let Some((_, reduced)) = self.queries().reduced_instance(now, service, &instance) {
                 tracing::warn!(%service, %instance, "outlier instance: {reduced}");
             }
@@ -21,8 +37,17 @@ impl Driver {
     }
 
     pub(super) fn end_reductions(&mut self, now: MonoTime) {
-        for (service, instance, lasted) in self.reductions.end(now) {
-            tracing::info!(%service, %instance, "instance is no longer an outlier, after {}", brief(millis(lasted)));
+        for Ended { service, instance, since, lasted } in self.reductions.end(now) {
+            let lasted = brief(millis(lasted));
+            if self
+                .instances
+                .of(service.as_str())
+                .is_some_and(|of| of.outliers.runs.has_answered_since(&instance, since))
+            {
+                tracing::info!(%service, %instance, "instance is no longer an outlier, after {lasted}");
+            } else {
+                tracing::info!(%service, %instance, "outlier instance is no longer called, after {lasted}");
+            }
         }
     }
 }

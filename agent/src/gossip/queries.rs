@@ -20,7 +20,7 @@ use super::socket::Inbound;
 use super::wire::copies;
 use super::wire::digest::{decode, encode};
 use super::wire::fleet::{WireOutages, WirePool};
-use super::wire::instances::{WireFaults, WireInstances};
+use super::wire::instances::{WireFaults, WireInstances, WireLatestCalls};
 use super::wire::overrides::WireReplication;
 use super::wire::report_names;
 use super::wire::reports::{from_tagged, to_tagged};
@@ -69,6 +69,7 @@ enum QueryMessage {
     /// Repeats the evidence of a host that sees a queue. Agents of 0.2.2 read only the first message.
     QueuedInstances(WireInstances),
     Faults(WireFaults),
+    LatestCalls(WireLatestCalls),
 }
 
 impl QueryTask {
@@ -98,6 +99,9 @@ impl QueryTask {
                         if evidence.has_queue {
                             self.send(&to, &QueryMessage::QueuedInstances(wire())).await;
                         }
+                    }
+                    ToPeers::LatestCalls { to, host, service, calls } => {
+                        self.send(&to, &QueryMessage::LatestCalls(WireLatestCalls::of(&host, &service, calls))).await;
                     }
                     ToPeers::Copies { to, message } => {
                         self.send(&[to], &QueryMessage::Copies(copies::to_bytes(message))).await;
@@ -185,6 +189,7 @@ impl QueryMessage {
             Self::Instances(instances) => instances.into_news(false)?,
             Self::QueuedInstances(instances) => instances.into_news(true)?,
             Self::Faults(faults) => faults.into_news()?,
+            Self::LatestCalls(calls) => calls.into_news()?,
             Self::Pool(pool) => GossipNews::Pool(pool.into_report().ok()?.into()),
             Self::Outages(outages) => GossipNews::Outages { from, outages: outages.into_outages().ok()? },
         })

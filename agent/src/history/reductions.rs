@@ -10,6 +10,7 @@ use breaker_client::views::{BadCalls, ReducedInstance};
 
 use crate::core::instances::{Counts, Instance, Siblings, Weight, spread_weight};
 use crate::core::name::ServiceName;
+use crate::core::outage::FirstFailure;
 use crate::core::time::MonoTime;
 
 #[derive(Debug, Default)]
@@ -28,21 +29,35 @@ struct Reduction {
     counted: [u64; 2],
     /// The same calls since it began, which fade with their age.
     recent: [f64; 2],
+    first_failure: Option<(MonoTime, FirstFailure)>,
+}
+
+/// A reduction that is over.
+#[derive(Debug)]
+pub struct Ended {
+    pub service: ServiceName,
+    pub instance: Instance,
+    pub since: MonoTime,
+    pub lasted: Duration,
 }
 
 impl Reductions {
     /// Takes a service's new weights, and returns the instances whose reduction begins.
     pub fn update(&mut self, now: MonoTime, service: &ServiceName, siblings: &Siblings) -> Vec<Instance> {
         let mut begun = Vec::new();
-        for (instance, of) in siblings.weights().iter().filter(|(instance, _)| siblings.outliers.contains(instance)) {
+        for (instance, of) in
+            siblings.outliers.names().into_iter().filter_map(|name| Some((name, siblings.outlier(name)?)))
+        {
             let counted = siblings.outliers.calls(instance);
             if let Some(reduction) = self.services.get_mut(service).and_then(|all| all.get_mut(instance)) {
                 reduction.extend(now, counted);
             } else {
                 // Its share of the evidence counts as one call, so it stands only until more are made.
-                let share = of.calls.calls() / (of.calls + of.siblings).calls();
-                let service_since = self.since(service.as_str()).unwrap_or(now);
-                let reduction = Reduction { since: now, service_since, last: now, counted, recent: [share, 1.0] };
+                let share = of.calls.calls() / (of.calls + of.siblings).calls().max(CALLS_MIN);
+                let since = siblings.outliers.runs.of(instance).map_or(now, |run| run.began);
+                let service_since = self.since(service.as_str()).unwrap_or(since);
+                let (recent, first_failure) = ([share, 1.0], None);
+                let reduction = Reduction { since, service_since, last: now, counted, recent, first_failure };
                 self.services.entry(service.clone()).or_default().insert(Instance::clone(instance), reduction);
                 begun.push(Instance::clone(instance));
             }
@@ -50,17 +65,38 @@ impl Reductions {
         begun
     }
 
+    /// Keeps the first failure that `find` has for each of a service's reductions, so that it outlasts the evidence.
+    pub fn keep_first_failures(&mut self, now: MonoTime, service: &str, find: impl Fn(&str) -> Option<FirstFailure>) {
+        for (instance, reduction) in self.services.get_mut(service).into_iter().flatten() {
+            if reduction.first_failure.is_none() {
+                reduction.first_failure = find(instance).map(|first| (now, first));
+            }
+        }
+    }
+
+    /// The first failure of these reduced instances.
+    pub fn first_failure(&self, now: MonoTime, service: &str, instances: &[&Instance]) -> Option<FirstFailure> {
+        let kept = instances.iter().filter_map(|name| self.services.get(service)?.get(*name)?.first_failure.as_ref());
+        kept.map(|(at, first)| FirstFailure { ago: first.ago + now.since(*at), ..first.clone() })
+            .max_by_key(|of| of.ago)
+    }
+
     /// Since when a service has had outliers, even if the first has recovered.
     pub fn since(&self, service: &str) -> Option<MonoTime> {
         self.services.get(service)?.values().next().map(|of| of.service_since)
     }
 
-    /// Removes the reductions that are over, and returns how long each lasted.
-    pub fn end(&mut self, now: MonoTime) -> Vec<(ServiceName, Instance, Duration)> {
+    /// Removes the reductions that are over.
+    pub fn end(&mut self, now: MonoTime) -> Vec<Ended> {
         let mut ended = Vec::new();
         self.services.retain(|service, all| {
             let over = all.extract_if(.., |_, of| now.since(of.last) >= OVER_AFTER);
-            ended.extend(over.map(|(instance, of)| (service.clone(), instance, of.last.since(of.since))));
+            ended.extend(over.map(|(instance, of)| Ended {
+                service: service.clone(),
+                instance,
+                since: of.since,
+                lasted: of.last.since(of.since),
+            }));
             !all.is_empty()
         });
         ended
@@ -68,9 +104,9 @@ impl Reductions {
 
     /// A service's instances that are outliers now, the lowest first.
     pub fn current<'a>(&self, service: &str, siblings: &'a Siblings) -> Vec<&'a Instance> {
-        let followed = self.services.get(service).into_iter().flat_map(BTreeMap::keys);
-        let followed = followed.filter(|instance| siblings.outliers.contains(instance));
-        let mut current: Vec<_> = followed.filter_map(|instance| siblings.weights().get_key_value(instance)).collect();
+        let Some(followed) = self.services.get(service) else { return Vec::new() };
+        let names = siblings.outliers.names().into_iter().filter(|name| followed.contains_key(*name));
+        let mut current: Vec<_> = names.filter_map(|name| Some((name, siblings.outlier(name)?))).collect();
         current.sort_by(|(_, a), (_, b)| a.weight.total_cmp(&b.weight));
         current.into_iter().map(|(instance, _)| instance).collect()
     }
@@ -85,7 +121,7 @@ impl Reductions {
         is_applied: bool,
     ) -> Option<(MonoTime, ReducedInstance)> {
         let Reduction { since, recent: [own, all], .. } = self.services.get(service)?.get(instance)?;
-        let of = siblings.weights().get(instance).filter(|_| siblings.outliers.contains(instance))?;
+        let of = &siblings.outlier(instance)?;
         let fault = siblings.outliers.fault(now, instance, of);
         let described = ReducedInstance {
             service: service.to_owned(),
@@ -94,8 +130,7 @@ impl Reductions {
             share_ppm: ppm(own / all),
             hosts: 1,
             is_applied,
-            is_needed: is_applied
-                && (siblings.spread() > 0.0 || !of.is_failing && siblings.floor() >= of.weight.max(FLOOR_SHOWN)),
+            is_needed: is_applied && siblings.is_needed(instance),
             is_failing: of.is_failing,
             calls: rates(fault.unwrap_or(of.calls)).unwrap_or_default(),
             fault_calls: fault.map_or(0, |fault| fault.calls().ceil() as u32),
@@ -136,9 +171,6 @@ pub fn ppm(share: f64) -> u32 {
 /// Most instances of one service in a view or a scrape.
 pub const REDUCED_LISTED: usize = 32;
 
-/// A lower floor returns hardly any calls.
-const FLOOR_SHOWN: f64 = 0.1;
-
 /// Fewer calls have faded away.
 const CALLS_MIN: f64 = 0.5;
 
@@ -152,14 +184,16 @@ mod tests {
     use super::*;
     use crate::core::instances::Observation;
 
+    const ANSWER: Observation = Observation::Answered { took: None, was_overdue: false, is_ignored: false };
+
     #[test]
     fn a_service_keeps_its_start_until_its_last_outlier_has_recovered() {
         let (service, mut siblings) = (ServiceName::parse("pay").unwrap(), Siblings::new(MonoTime::START));
         let (mut reductions, mut starts) = (Reductions::default(), Vec::new());
-        for second in 0..200 {
+        for second in 0..350 {
             let now = MonoTime::from_millis(second * 1_000);
             siblings.offer(now, 3);
-            siblings.record(now, "a", Observation::Answered { took: None, was_overdue: false, is_ignored: false }, 10);
+            siblings.record(now, "a", ANSWER, 10);
             if second < 100 {
                 siblings.record(now, if second < 5 { "b" } else { "c" }, Observation::Failed { was_overdue: false }, 5);
             }
@@ -179,9 +213,11 @@ mod tests {
         for second in 0..150 {
             let now = MonoTime::from_millis(second * 1_000);
             siblings.offer(now, 2);
-            siblings.record(now, "a", Observation::Answered { took: None, was_overdue: false, is_ignored: false }, 10);
+            siblings.record(now, "a", ANSWER, 10);
             if [1, 31, 61].contains(&second) {
                 siblings.record(now, "b", Observation::Failed { was_overdue: false }, 3);
+            } else if [3, 33, 63].contains(&second) {
+                siblings.record(now, "b", ANSWER, 1);
             }
             siblings.review(now);
             begun += reductions.update(now, &service, &siblings).len();

@@ -269,11 +269,11 @@ impl Scrape {
             }
             Ok(())
         };
-        let help = "The reduced weight of an instance, from 0 to 1, also where it is not applied; absent otherwise.";
+        let help = "The weight of an outlier instance, from 0 to 1, also where it is not applied; absent otherwise.";
         encode("instance_weight", help, |of| ratio(of.weight_ppm))?;
-        let help = "Share of the service's recent calls that went to an instance with a reduced weight.";
+        let help = "Share of the service's recent calls that went to an outlier instance.";
         encode("instance_share", help, |of| ratio(of.share_ppm))?;
-        let help = "1 if an instance with a reduced weight keeps calls because its siblings became slower.";
+        let help = "1 if an outlier instance keeps calls because its siblings became slower.";
         encode("instance_needed", help, |of| truth(of.is_needed))
     }
 

@@ -195,6 +195,9 @@ pub fn write(reply: &LineReply, out: &mut String) {
                 line.verb("weight").field(&weights.service).field(&of.instance).field(of.weight_ppm);
                 line.field(u8::from(of.is_failing)).field(u8::from(of.is_guarded)).0.push('\n');
             }
+            for instance in &weights.to_test {
+                line.verb("test").field(&weights.service).field(instance).0.push('\n');
+            }
             line.verb("weights").field(&weights.service).field(u8::from(weights.guards_all));
             line.field(weights.slow_after_us).field(weights.spread_ppm)
         }

@@ -29,7 +29,10 @@ pub(super) fn view(reports: &HostReports<'_>, filter: &str, limit: usize) -> Ser
 /// The verdicts of all services and instances, in order of name.
 pub(super) fn verdicts(reports: &HostReports<'_>) -> Vec<HostVerdict> {
     let timeline = reports.timeline();
-    let mut verdicts: Vec<HostVerdict> = rows(reports).iter().map(|row| row.summary(timeline, 0).into()).collect();
+    let mut verdicts: Vec<HostVerdict> = rows(reports)
+        .iter()
+        .map(|row| HostVerdict { all_calls: row.all_calls(), ..row.summary(timeline, 0).into() })
+        .collect();
     verdicts.sort_by(|a, b| a.service.cmp(&b.service));
     verdicts
 }

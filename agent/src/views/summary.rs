@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, SystemTime};
 
 use breaker_client::text::{brief, plural, time_ago};
-use breaker_client::views::{ServiceSummary, Verdict};
+use breaker_client::views::{CallCounts, ServiceSummary, Verdict};
 
 use super::reductions::{self, Reduction};
 use super::reports::{HostReports, ServiceOnHost, Timeline, first_few};
@@ -29,6 +29,7 @@ pub(super) struct Row<'a> {
     /// Whether it is listed without being searched for.
     pub(super) is_listed: bool,
     since: Option<Timestamp>,
+    has_sick_instance: bool,
 }
 
 /// The instances of one service, as indices of rows.
@@ -66,6 +67,7 @@ pub(super) fn rows<'a>(reports: &HostReports<'a>) -> Vec<Row<'a>> {
         let mut row = Row::of(name, on_hosts, &copies.remove(name).unwrap_or_default());
         if let Some(mut instances) = instances.remove(name) {
             instances.in_use = instances.in_use.max(row.most(|balance| balance.in_use));
+            row.has_sick_instance = !instances.down.is_empty() || !instances.degraded.is_empty();
             let select = |indices: &[usize]| indices.iter().map(|index| &rows[*index]).collect::<Vec<_>>();
             row.add_instances(instances.in_use, &select(&instances.down));
             let is_partial = instances.down.is_empty() && (instances.degraded.len() as u64) * 2 <= instances.in_use;
@@ -115,7 +117,7 @@ impl<'a> Row<'a> {
         };
         let since = start::of_current(&judgement, &on_hosts, copies);
         let affected = judgement.affected.iter().map(|of| of.on_host.host.node.as_str()).collect();
-        let mut row = Self { on_hosts, judgement, summary, affected, is_listed: true, since };
+        let mut row = Self { on_hosts, judgement, summary, affected, is_listed: true, since, has_sick_instance: false };
         if row.summary.verdict == Verdict::Healthy && row.has_retired() {
             row.summary.is_retired = true;
             row.summary.progress = Some("retired: no longer called".to_owned());
@@ -140,6 +142,13 @@ impl<'a> Row<'a> {
         }
     }
 
+    /// Its recent calls, if the breaker's window leaves out those of a sick instance.
+    pub(super) fn all_calls(&self) -> Option<CallCounts> {
+        self.has_sick_instance
+            .then(|| traffic::counts(&self.on_hosts, &(0..3)))
+            .filter(|of| of.succeeded + of.failed > 0)
+    }
+
     /// The highest of a figure of the hosts' balancers.
     fn most(&self, figure: fn(Balance) -> u64) -> u64 {
         self.on_hosts.iter().filter_map(|of| of.report.balance).map(figure).max().unwrap_or(0)
@@ -152,6 +161,7 @@ impl<'a> Row<'a> {
 
     /// Instances with a breaker have already affected the verdict, as endpoints.
     fn add_reductions(&mut self, mut all: Vec<(&Reduction<'a>, bool)>) {
+        self.has_sick_instance |= !all.is_empty();
         all.sort_by_key(|(of, _)| of.instance.weight_ppm);
         self.summary.reduced_instances = all.iter().take(REDUCED_LISTED).map(|(of, _)| of.instance.clone()).collect();
         let others: Vec<_> = all.iter().filter(|(_, has_breaker)| !has_breaker).map(|(of, _)| *of).collect();

@@ -255,13 +255,13 @@ fn why(summary: &Summary<'_>, events: &[RecordedEvent]) -> Option<String> {
         return Some(format!("It is an instance, whose calls are counted under {parent}."));
     }
     let window = &service.window;
-    let recent = match window.total {
-        0 => "No call has completed recently".to_owned(),
-        // The window omits failures that are confined to an instance.
-        calls if !summary.reduced_instances().is_empty() => {
-            format!("The breaker's window has {} in {}", plural(window.failed, "failure"), plural(calls, "call"))
+    let recent = match summary.all_calls().unwrap_or((window.failed, window.total)) {
+        (_, 0) => "No call has completed recently".to_owned(),
+        // An agent of 0.2.3 has only the window, which omits failures that are confined to an instance.
+        (failed, calls) if summary.all_calls().is_none() && !summary.reduced_instances().is_empty() => {
+            format!("The breaker's window has {} in {}", plural(failed, "failure"), plural(calls, "call"))
         }
-        calls => format!("{} of the last {} failed", window.failed, plural(calls, "call")),
+        (failed, calls) => format!("{failed} of the last {} failed", plural(calls, "call")),
     };
     let reason = service.reason.as_ref().map(|reason| format!("Reason: {}.", plain(reason)));
     match (service.state, &service.reason) {

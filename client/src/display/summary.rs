@@ -42,6 +42,21 @@ impl<'a> Summary<'a> {
         self.health.as_ref().map_or(&[], |health| &health.reduced_instances)
     }
 
+    /// Its recent failed calls and all that have ended, if the breaker's window leaves out those of a sick instance.
+    #[must_use]
+    pub fn all_calls(&self) -> Option<(u64, u64)> {
+        self.health.as_ref()?.all_calls.map(|calls| (calls.failed, calls.failed.saturating_add(calls.succeeded)))
+    }
+
+    /// The share of its recent calls that have failed, in parts per million, and the number of those calls.
+    #[must_use]
+    pub fn failure_rate(&self) -> (Option<u32>, u64) {
+        match self.all_calls() {
+            Some((failed, calls)) => (failed.saturating_mul(1_000_000).checked_div(calls).map(|ppm| ppm as u32), calls),
+            None => (self.status.window.failure_rate_ppm, self.status.window.total),
+        }
+    }
+
     /// Its service, if it is an instance that is called without a breaker of its own.
     #[must_use]
     pub fn counted_under(&self) -> Option<&'a str> {

@@ -6,7 +6,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::text::{brief, percent, plural};
 
-/// An instance whose weight has fallen under a half, not by chance, and has not fully returned. Shares are in parts per million.
+/// An outlier: an instance whose weight has fallen under a half, not by chance, and has not fully returned, or which has
+/// not answered since its failures. Shares are in parts per million.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "_schema", derive(schemars::JsonSchema))]
 pub struct ReducedInstance {
@@ -14,7 +15,8 @@ pub struct ReducedInstance {
     pub service: String,
     /// Its name within that service.
     pub instance: String,
-    /// Its weight, relative to a healthy sibling's. It includes the calls that ignore the weights.
+    /// Its weight, relative to a healthy sibling's. It includes the calls that ignore the weights. It returns in full
+    /// while the instance gets no calls.
     pub weight_ppm: u32,
     /// Its measured share of the service's recent calls, on the hosts that have reduced its weight.
     pub share_ppm: u32,
@@ -76,7 +78,7 @@ pub struct CalledInstance {
     /// The latency of the host's own answers among them, in microseconds. Answers that were reported together count as
     /// the slowest of them.
     pub mean_latency_us: Option<u64>,
-    /// The host's failed calls since its latest answer. A caller that retires connections makes too few for an outlier.
+    /// The host's failed calls since its latest answer.
     pub failures_in_a_row: u32,
     /// The age of the last of them.
     pub failed_ago_ms: Option<u64>,
@@ -87,6 +89,12 @@ pub struct CalledInstance {
 }
 
 impl CalledInstance {
+    /// Its weight, unless that is full although the instance fails, and would make it look healthy.
+    #[must_use]
+    pub fn telling_weight_ppm(&self) -> Option<u32> {
+        Some(self.weight_ppm).filter(|weight| *weight < FULL_PPM || !self.is_outlier && self.failures_in_a_row == 0)
+    }
+
     /// What is wrong with it, as in `last 2 calls failed, 5s ago`.
     #[must_use]
     pub fn status(&self) -> Option<String> {
@@ -128,7 +136,9 @@ impl ReducedInstance {
         let [share, weight] = [self.share_ppm, self.weight_ppm].map(Some).map(percent);
         let hosts = if self.hosts > 1 { format!(" on {} hosts", self.hosts) } else { String::new() };
         let would_be = if self.is_applied { "" } else { "would be " };
-        format!("gets {share} of the calls{hosts} (weight {would_be}{weight})")
+        // A weight that has returned for lack of calls says nothing about the instance.
+        let weight = if self.weight_ppm < FULL_PPM { format!(" (weight {would_be}{weight})") } else { String::new() };
+        format!("gets {share} of the calls{hosts}{weight}")
     }
 }
 
@@ -157,6 +167,8 @@ impl fmt::Display for ReducedInstance {
         Ok(())
     }
 }
+
+const FULL_PPM: u32 = 1_000_000;
 
 /// A frozen instance's calls are slow until they time out. Either share alone would understate that fault.
 const NOTABLE_PPM: u32 = 100_000;

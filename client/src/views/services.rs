@@ -119,13 +119,16 @@ pub struct HostVerdict {
     /// Its instances with a reduced weight, the lowest first and at most 32. Such an instance lists itself.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub reduced_instances: Vec<ReducedInstance>,
+    /// All its calls of the last 10 to 15 s, if an instance is sick. The breaker's window then leaves out failures.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub all_calls: Option<CallCounts>,
 }
 
 impl From<ServiceSummary> for HostVerdict {
     fn from(summary: ServiceSummary) -> Self {
         let ServiceSummary { service, verdict, lasted_ms, cause, progress, is_retired, reduced_instances, .. } =
             summary;
-        Self { service, verdict, lasted_ms, cause, progress, is_retired, reduced_instances }
+        Self { service, verdict, lasted_ms, cause, progress, is_retired, reduced_instances, all_calls: None }
     }
 }
 
@@ -366,7 +369,7 @@ impl ServiceSummary {
         let at_least = if self.is_since_estimated { "at least " } else { "" };
         let (verdict, lasted) = (self.verdict.as_str(), brief(lasted_ms));
         let headline = match self.verdict {
-            Verdict::Healthy => format!("{service}: healthy for {lasted}, since {since}."),
+            Verdict::Healthy => format!("{service}: healthy. Its last incident ended {lasted} ago, at {since}."),
             Verdict::Recovering => {
                 format!("{service}: recovering; the incident began {at_least}{lasted} ago, at {since}.")
             }

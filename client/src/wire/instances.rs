@@ -50,6 +50,10 @@ pub struct Weights {
     /// Any other instance has the full weight.
     pub instances: Vec<InstanceWeight>,
     pub has_more: bool,
+    /// The instances that should get one call, because none has reached them since their failures. Each is encoded as a
+    /// further entry, whose name has [`TEST_SUFFIX`].
+    #[serde(skip)]
+    pub to_test: Vec<String>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -68,6 +72,12 @@ pub struct InstanceWeight {
 /// # Errors
 /// If a name is too long.
 pub fn encode(mut weights: Weights, buffer: &mut BytesMut) -> Result<(), WireError> {
+    weights.instances.extend(weights.to_test.drain(..).map(|name| InstanceWeight {
+        instance: name + TEST_SUFFIX,
+        weight_ppm: 1_000_000,
+        is_failing: false,
+        is_guarded: false,
+    }));
     loop {
         let rest = weights.instances.split_off(weights.instances.len().min(INSTANCES_PER_FRAME));
         weights.has_more = !rest.is_empty();
@@ -78,6 +88,9 @@ pub fn encode(mut weights: Weights, buffer: &mut BytesMut) -> Result<(), WireErr
         weights.instances = rest;
     }
 }
+
+/// No instance has such a name, so a client that does not test ignores the entry.
+pub const TEST_SUFFIX: &str = "\u{1f}test";
 
 /// The protocol version that added these frames.
 pub const SINCE: u16 = 20;

@@ -199,7 +199,7 @@ fn frames_of_instances_keep_their_bytes() {
         slow_after_us: 300,
         spread_ppm: 9,
         instances,
-        has_more: false,
+        ..Weights::default()
     };
     let (mut sent, mut pushed) = (BytesMut::new(), BytesMut::new());
     waiting::encode(&choice, &mut sent).unwrap();

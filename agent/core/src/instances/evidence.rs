@@ -130,6 +130,12 @@ impl Sum for Counts {
     }
 }
 
+/// The peers that get a host's evidence. More would add traffic, and hardly any speed.
+pub const AUDIENCE_MAX: usize = 32;
+
+/// The instances that a host lists for its peers. With addresses as names, they fit in one datagram.
+pub const LISTED_MAX: usize = 32;
+
 /// A dead instance gets a few calls in each half-life, which replace the evidence that has faded.
 const HALF_LIFE: Duration = Duration::from_secs(10);
 

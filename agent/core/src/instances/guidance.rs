@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::{Instance, Instances, Observation};
+use super::{Instance, Instances, LISTED_MAX, Observation};
 use crate::breaker::state::StateKind;
 use crate::name::{ServiceName, levels};
 use crate::outcome::{Call, Cause, Outcome};
@@ -20,6 +20,8 @@ pub struct ChoiceGuidance {
     pub spread: f64,
     /// Those that differ from [`InstanceGuidance::default`].
     pub instances: BTreeMap<Instance, InstanceGuidance>,
+    /// Those that no call has reached since their failures. A balancer that keeps its connections should send one.
+    pub to_test: Vec<Instance>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -70,6 +72,17 @@ impl Instances {
             if !name.contains('/') {
                 guidance.instances.entry(name.into()).or_default().follow(now, endpoint);
             }
+        }
+        // A test must not fail a probe or a ramp, and a lower weight either has a trickle or shows recent calls.
+        let is_calm = services
+            .view(service.as_str())
+            .is_some_and(|of| of.state() == StateKind::Closed && of.backlog_reason().is_none());
+        if let Some(siblings) =
+            self.of(service.as_str()).filter(|_| is_calm && is_weighted(service, services, policies))
+        {
+            let due = siblings.outliers.runs.due_for_test(now, self.stagger);
+            let has_full_weight = |name: &&Instance| guidance.instances.get(*name).is_none_or(|of| of.weight >= 1.0);
+            guidance.to_test = due.filter(has_full_weight).take(LISTED_MAX).cloned().collect();
         }
         guidance
     }

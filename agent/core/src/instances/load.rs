@@ -33,6 +33,8 @@ pub(super) struct Load {
     is_queue: bool,
     /// Whether that queue has grown steeply, become long, or made a call time out.
     is_queue_harmful: bool,
+    /// Whether the latency has risen beyond chance since the relief began. Only views depend on it.
+    has_risen: bool,
     /// The excess latency at the last review, as a part of the tolerated one.
     error: f64,
     integral: f64,
@@ -51,6 +53,10 @@ struct Trial {
 impl Load {
     pub(super) fn is_queue_harmful(&self) -> bool {
         self.is_queue_harmful
+    }
+
+    pub(super) fn has_risen(&self) -> bool {
+        self.has_risen
     }
 
     /// Records that a call to a healthy instance has failed after a long wait.
@@ -166,6 +172,9 @@ impl Load {
             Some(trial) if trial.has_failed() => self.withdraw(trial),
             _ => self.follow(elapsed, error),
         }
+        // By chance, a tenth of the answers exceed the usual latency, but hardly ever half of them.
+        let is_risen = self.is_queue || self.latest.len() >= RECENT && self.percentile(RECENT, 50) > tolerated;
+        self.has_risen = self.relief() > 0.0 && (self.has_risen || is_risen);
     }
 
     fn trial_or_new(&self) -> Trial {

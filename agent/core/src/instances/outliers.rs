@@ -2,14 +2,15 @@
 //!
 //! A weight must react within a few calls, so a heavy tail of latencies often reduces one by chance. Failures and
 //! silence make an instance an outlier at once, but slow answers only if they are too many for chance, or keep its weight
-//! low.
+//! low. The evidence then fades, but the instance stays an outlier until it answers (`runs`).
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use super::evidence::{Counts, Evidence, Instance};
 use super::recent::{Recent, surprise};
-use super::record::Observation;
+use super::record::{Observation, SILENCE_MAX};
+use super::runs::{Runs, UNCALLED_AFTER};
 use super::weight::Weight;
 use crate::name::HostId;
 use crate::time::MonoTime;
@@ -26,12 +27,14 @@ pub struct Outliers {
     peers: BTreeMap<HostId, (MonoTime, Faults)>,
     /// The instances whose weight has been low, and has not fully returned.
     suspects: BTreeMap<Instance, Suspect>,
+    pub runs: Runs,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 struct Suspect {
     since: MonoTime,
     is_outlier: bool,
+    is_low: bool,
 }
 
 /// This host's recent calls to an instance. If it has a fault, `counts` and `latency` cover only that.
@@ -44,7 +47,11 @@ pub struct Usage {
 
 impl Outliers {
     pub fn contains(&self, instance: &str) -> bool {
-        self.suspects.get(instance).is_some_and(|of| of.is_outlier)
+        self.has_outlying_weight(instance) || self.runs.named(instance).is_some()
+    }
+
+    pub fn names(&self) -> BTreeSet<&Instance> {
+        self.suspects.iter().filter(|(_, of)| of.is_outlier).map(|(name, _)| name).chain(self.runs.names()).collect()
     }
 
     /// This host's calls to an instance, and to all of them. These numbers do not fade.
@@ -55,15 +62,20 @@ impl Outliers {
     pub fn usage(&self, now: MonoTime, instance: &str, weight: Option<&Weight>) -> Usage {
         let Some(recent) = self.own.get(instance) else { return Usage::default() };
         let (calls, usual, is_outlier) = (recent.calls(now), usual(weight), self.contains(instance));
-        match recent.fault(now, usual).filter(|fault| is_outlier || surprise(fault.sample(), usual) > BEYOND_CHANCE) {
-            Some(fault) => Usage { calls, counts: fault.sample(), latency: fault.mean_latency() },
-            None if is_outlier => Usage { calls, ..Usage::default() },
-            None => Usage { calls, counts: recent.all(now).counts, latency: recent.all(now).mean_latency() },
+        let fault = recent.fault(now, usual).filter(|of| is_outlier || surprise(of.sample(), usual) > BEYOND_CHANCE);
+        match (fault, self.runs.lasting(now, instance).filter(|run| run.calls.failed > 0.0)) {
+            (Some(fault), _) => Usage { calls, counts: fault.sample(), latency: fault.mean_latency() },
+            (None, Some(run)) => Usage { calls, counts: run.calls, latency: None },
+            (None, None) if is_outlier => Usage { calls, ..Usage::default() },
+            (None, None) => Usage { calls, counts: recent.all(now).counts, latency: recent.all(now).mean_latency() },
         }
     }
 
     /// The calls since an instance's fault began, of the hosts that have decided its weight. Peers of 0.2.2 report none.
     pub fn fault(&self, now: MonoTime, instance: &str, weight: &Weight) -> Option<Counts> {
+        if let Some(run) = self.runs.named(instance).filter(|run| run.is_confirmed && run.calls.bad() > 0.0) {
+            return Some(run.calls);
+        }
         let own = self.own_fault(now, instance, Some(weight));
         let peers = self.peers.values().filter(|_| weight.hosts > 1 || own.is_none());
         let peers = peers.filter_map(|(at, faults)| Some(faults.get(instance)?.aged(now.since(*at))));
@@ -97,22 +109,36 @@ impl Outliers {
         let (recent, new_calls) = (self.own.entry(Instance::clone(name)).or_default(), counts.calls() as u32);
         recent.count(now, new_calls);
         recent.add(seen, calls, counts);
+        self.runs.record(now, name, seen, calls, counts, self.suspects.get(name).is_some_and(|of| of.is_low));
         self.total = self.total.saturating_add(new_calls.into());
     }
 
     /// Takes the weights as the evidence has them, before load raises any.
     pub(super) fn review(&mut self, now: MonoTime, own: &Evidence, weights: &BTreeMap<Instance, Weight>) {
-        self.own.retain(|_, of| now.since(of.called_at) < FORGOTTEN_AFTER);
-        self.peers.retain(|_, (at, _)| now.since(*at) < FORGOTTEN_AFTER);
+        self.own.retain(|_, of| now.since(of.called_at) < UNCALLED_AFTER);
+        self.peers.retain(|_, (at, _)| now.since(*at) < UNCALLED_AFTER);
         self.suspects.retain(|name, _| weights.contains_key(name));
+        self.runs.review(now);
         for (name, weight) in weights {
-            if weight.weight < LOW && !self.contains(name) {
+            let is_low = weight.weight < LOW;
+            if is_low && !self.has_outlying_weight(name) {
                 let since = self.suspects.get(name).map_or(now, |of| of.since);
                 let is_silent = own.listed.get(name).is_some_and(|of| of.run > 0);
                 let is_outlier = is_silent || self.is_confirmed(now, name, weight, now.since(since));
-                self.suspects.insert(Instance::clone(name), Suspect { since, is_outlier });
+                self.suspects.insert(Instance::clone(name), Suspect { since, is_outlier, is_low });
+            }
+            let Some(suspect) = self.suspects.get_mut(name) else { continue };
+            suspect.is_low = is_low;
+            // One call that hangs reduces a weight too.
+            let has_several = weight.calls.failed > 1.0 || weight.calls.bad() > SILENCE_MAX;
+            if suspect.is_outlier && is_low && has_several {
+                self.runs.name(now, name);
             }
         }
+    }
+
+    fn has_outlying_weight(&self, instance: &str) -> bool {
+        self.suspects.get(instance).is_some_and(|of| of.is_outlier)
     }
 
     fn is_confirmed(&self, now: MonoTime, instance: &str, weight: &Weight, suspected_for: Duration) -> bool {
@@ -154,4 +180,3 @@ const CHANCE_FADES_IN: Duration = Duration::from_secs(20);
 
 /// As for the evidence.
 const PEERS_MAX: usize = 64;
-const FORGOTTEN_AFTER: Duration = Duration::from_secs(120);

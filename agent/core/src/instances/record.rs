@@ -196,12 +196,12 @@ const LATENCIES: usize = 16;
 const ANSWERS_TO_CLEAR: u32 = 10;
 
 /// Overdue calls hang if the instance answers nothing for this long. A shorter silence may be a pause.
-const HUNG_AFTER: Duration = Duration::from_secs(2);
+pub(super) const HUNG_AFTER: Duration = Duration::from_secs(2);
 
 const DRAINED_AFTER: Duration = Duration::from_secs(10);
 
 /// For each call that waits. A single one may be a long call, and leaves a quarter of the weight.
-const SILENCE_MAX: f64 = 2.0;
+pub(super) const SILENCE_MAX: f64 = 2.0;
 const WAITING_CALLS_MAX: u32 = 4;
 
 /// Older calls may have been abandoned, so together they count as one.

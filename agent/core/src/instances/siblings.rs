@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use super::delay::do_means_show_queue;
-use super::evidence::{Counts, Evidence, Instance, InstanceEvidence, NEGLIGIBLE};
+use super::evidence::{AUDIENCE_MAX, Counts, Evidence, Instance, InstanceEvidence, LISTED_MAX, NEGLIGIBLE};
 use super::load::Load;
 use super::outliers::Outliers;
 use super::record::{Observation, Record};
@@ -49,6 +49,26 @@ impl Siblings {
     /// The instances that get less than their share.
     pub fn weights(&self) -> &BTreeMap<Instance, Weight> {
         &self.weights
+    }
+
+    /// The weight of an outlier, which is the full one once its evidence has faded.
+    pub fn outlier(&self, instance: &str) -> Option<Weight> {
+        let run = self.outliers.runs.named(instance);
+        let is_unanswered = run.is_some_and(|run| run.is_confirmed && !run.is_slow);
+        let weight =
+            self.weights.get(instance).copied().filter(|_| self.outliers.contains(instance)).or_else(|| {
+                let (calls, siblings) = (run?.calls, self.own.total(|name| !self.outliers.contains(name)));
+                Some(Weight { weight: 1.0, is_failing: false, calls, siblings, hosts: run?.hosts() })
+            })?;
+        Some(Weight { is_failing: weight.is_failing || is_unanswered, ..weight })
+    }
+
+    /// Whether an instance keeps calls because the latency of the healthy ones has risen beyond chance.
+    pub fn is_needed(&self, instance: &str) -> bool {
+        self.weights.get(instance).is_some_and(|of| {
+            self.load.has_risen()
+                && (self.spread() > 0.0 || !of.is_failing && self.load.floor() >= of.weight.max(FLOOR_SHOWN))
+        })
     }
 
     /// The instances that this host has called in the last minutes.
@@ -239,7 +259,7 @@ impl Siblings {
 
     /// Whether no balancer has used it for minutes.
     pub fn is_forgotten(&self, now: MonoTime) -> bool {
-        self.records.is_empty() && now.since(self.offered.1) >= FORGOTTEN_AFTER
+        self.records.is_empty() && now.since(self.offered.1) >= FORGOTTEN_AFTER && self.outliers.names().is_empty()
     }
 
     /// When [`Self::review`] is due. A review reads every instance, so many instances make it less frequent.
@@ -411,14 +431,11 @@ impl Siblings {
     }
 }
 
-/// The peers that get a host's evidence. More would add traffic, and hardly any speed.
-pub const AUDIENCE_MAX: usize = 32;
-
-/// The instances that a host lists for its peers. With addresses as names, they fit in one datagram.
-pub const LISTED_MAX: usize = 32;
-
 /// A lone bad call exceeds this only on a host that has too few calls to judge by.
 const SUSPECT: f64 = 0.25;
+
+/// A lower floor returns hardly any calls.
+const FLOOR_SHOWN: f64 = 0.1;
 
 /// As for the endpoints of a service.
 const FEW: usize = 4;

@@ -23,6 +23,7 @@ mod permits;
 mod reopening;
 mod requests;
 mod retry_after;
+mod runs;
 mod shadow;
 mod sustained;
 mod traffic;

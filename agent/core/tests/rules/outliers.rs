@@ -88,11 +88,11 @@ impl Cluster {
     /// What each host that names instance 0 states of it.
     fn stated(&self) -> impl Iterator<Item = Counts> {
         let naming = self.hosts.iter().filter(|host| host.outliers.contains("0"));
-        naming.map(|host| host.outliers.fault(self.now(), "0", &host.weights()["0"]).unwrap_or_default())
+        naming.map(|host| host.outliers.fault(self.now(), "0", &host.outlier("0").unwrap()).unwrap_or_default())
     }
 
     fn has_outlier(&self) -> bool {
-        self.hosts.iter().any(|host| host.weights().keys().any(|name| host.outliers.contains(name)))
+        self.hosts.iter().any(|host| !host.outliers.names().is_empty())
     }
 }
 
@@ -190,6 +190,21 @@ fn a_few_slow_calls_make_an_outlier_only_once_they_hang() {
         (siblings.weights()["frozen"].weight < 0.5, siblings.outliers.contains("frozen"))
     });
     assert_eq!(shown, [(true, false), (true, true)]);
+}
+
+#[test]
+fn the_others_became_slower_only_by_a_rise_beyond_chance() {
+    for (factor, is_expected) in [(1.0, false), (4.0, true)] {
+        let mut cluster = Cluster::new((3, 3, 90.0), 1);
+        cluster.run(10, |_, dice| Some(5.0 * log_normal(0.7, dice)));
+        let mut is_stated = false;
+        for _ in 0..60 {
+            let healthy = |dice: &mut StdRng| factor * 5.0 * log_normal(0.7, dice);
+            cluster.run(1, |instance, dice| (instance > 0 || dice.random_bool(0.5)).then(|| healthy(dice)));
+            is_stated |= cluster.hosts.iter().any(|host| host.is_needed("0"));
+        }
+        assert_eq!(is_stated, is_expected, "{factor}");
+    }
 }
 
 #[test]

@@ -46,6 +46,7 @@ impl Queries<'_> {
     fn details_of(&self, now: MonoTime, name: &ServiceName) -> ServiceDetails {
         let policy = self.engine.config.policy_of(name);
         let first = self.recorder.failures().first(&self.engine.registry, now, &self.engine.identity.node, name);
+        let first = self.first_instance_failure(now, name).into_iter().chain(first).max_by_key(|first| first.ago);
         ServiceDetails {
             service: name.to_string(),
             known: self.known(name),

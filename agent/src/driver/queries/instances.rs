@@ -7,6 +7,7 @@ use super::Queries;
 use crate::core::breaker::state::StateKind;
 use crate::core::instances::{Instance, is_weighted};
 use crate::core::name::ServiceName;
+use crate::core::outage::FirstFailure;
 use crate::core::services::Service;
 use crate::core::time::MonoTime;
 use crate::driver::convert::answers;
@@ -64,8 +65,15 @@ impl Queries<'_> {
     /// Whether a name is that of an instance that this host calls, or avoids.
     pub(super) fn is_instance(&self, name: &ServiceName) -> bool {
         name.as_str().rsplit_once('/').is_some_and(|(service, instance)| {
-            self.instances.of(service).is_some_and(|of| of.has_called(instance) || of.weights().contains_key(instance))
+            self.instances.of(service).is_some_and(|of| {
+                of.has_called(instance) || of.weights().contains_key(instance) || of.outliers.contains(instance)
+            })
         })
+    }
+
+    /// The first failure of a service's outliers.
+    pub(super) fn first_instance_failure(&self, now: MonoTime, service: &ServiceName) -> Option<FirstFailure> {
+        self.reductions.first_failure(now, service.as_str(), &self.reduced_names(service))
     }
 
     fn reduced_names(&self, service: &ServiceName) -> Vec<&Instance> {

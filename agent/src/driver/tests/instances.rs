@@ -19,6 +19,20 @@ impl Stand {
         lines.filter(|line| line[0] == "weight").map(|line| (line[2].clone(), line[3].parse().unwrap())).collect()
     }
 
+    /// Calls the healthy instance once a second, and returns the instances that the agent wants tested.
+    fn tests_after(&mut self, client: &Client, seconds: u32) -> Vec<String> {
+        for _ in 0..seconds {
+            self.chosen(client, "a", "success", 1);
+            self.weights(client);
+        }
+        let lines = self.lines(client, &["choosing payments 2"], false).into_iter();
+        lines.filter(|line| line[0] == "test").map(|line| line[2].clone()).collect()
+    }
+
+    fn explained(&mut self) -> String {
+        self.driver.explanation(self.now, None, S).unwrap().sentences("").join("\n")
+    }
+
     fn with_dead_instance(policy: &str) -> (Self, Client) {
         let mut stand = Self::with(&format!("circuit_breaker: {{{policy}}}"));
         let client = stand.connect(Some(USER));
@@ -57,6 +71,57 @@ fn overtaken_calls_reduce_a_weight_unless_there_is_only_one() {
         let weights = stand.driver.instances.of(S).unwrap().weights();
         assert!(weights.values().all(|of| of.calls.failed == 0.0 && !of.is_failing), "{weights:?}");
     }
+}
+
+#[test]
+fn a_broken_instance_is_tested_and_stays_in_view_until_it_answers() {
+    let mut stand = Stand::new();
+    let client = stand.connect(Some(USER));
+    stand.tests_after(&client, 10);
+    stand.chosen(&client, "b", "success", 20);
+    stand.chosen(&client, "b", "failure", 1);
+    assert!(stand.tests_after(&client, 4).is_empty() && stand.explained().starts_with("payments: healthy"));
+    for (pause, first_failure) in [(16, "30s"), (65, "1m 45s"), (65, "3m")] {
+        assert_eq!(stand.tests_after(&client, pause), ["b"]);
+        stand.chosen(&client, "b", "failure", 1);
+        assert!(stand.tests_after(&client, 10).is_empty());
+        let text = stand.explained();
+        let first_failure = format!("The first known failure was {first_failure} ago");
+        let parts = ["payments: degraded", "100% of its recent calls failed", "no call to it succeeds", &first_failure];
+        assert!(parts.iter().all(|part| text.contains(part)) && !text.contains("weight 100%"), "{text}");
+        let row = stand.driver.queries().called_instances(stand.now, S).unwrap().listed.remove(0);
+        assert_eq!((&*row.instance, row.is_outlier, row.calls.failed_ppm), ("b", true, 1_000_000));
+    }
+    stand.chosen(&client, "b", "success", 1);
+    assert!(stand.tests_after(&client, 1).is_empty() && stand.explained().starts_with("payments: healthy"));
+}
+
+#[test]
+fn no_test_is_asked_for_in_shadow_mode_or_while_the_service_or_the_instance_is_open() {
+    for (policy, forced, tests) in [("", "other", 1), ("enforce: 0%", "other", 0), ("", S, 0), ("", "payments/b", 0)] {
+        let mut stand = Stand::with(&format!("circuit_breaker: {{{policy}}}"));
+        let (client, mut operator) = (stand.connect(Some(USER)), stand.connect(Some(OPERATOR)));
+        stand.tests_after(&client, 1);
+        stand.chosen(&client, "b", "failure", 1);
+        stand.ask(&mut operator, operate(forced, WireAction::ForceOpen));
+        assert_eq!(stand.tests_after(&client, 20).len(), tests, "{policy} {forced}");
+    }
+}
+
+#[test]
+fn the_shown_failure_rate_includes_the_calls_to_an_open_instance() {
+    let mut stand = Stand::new();
+    let client = stand.connect(Some(USER));
+    for _ in 0..20 {
+        let (healthy, sick) = ("report payments/a  success 1000", "report payments/b  failure 1000");
+        stand.lines(&client, &[[healthy; 7].as_slice(), &[sick; 3]].concat(), false);
+        stand.pass(SECOND / 4);
+    }
+    assert_eq!(stand.driver.engine.services().view("payments/b").unwrap().state(), StateKind::Open);
+    let explanation = stand.driver.explanation(stand.now, None, S).unwrap();
+    let summary = explanation.status.summary(&explanation.status.page.services[0], "");
+    assert_eq!(summary.failure_rate(), (Some(300_000), 200));
+    assert!(stand.explained().contains("60 of the last 200 calls failed"), "{}", stand.explained());
 }
 
 #[test]

@@ -268,6 +268,7 @@ impl Seen {
             | GossipNews::Copies { .. }
             | GossipNews::Instances { .. }
             | GossipNews::Faults { .. }
+            | GossipNews::LatestCalls { .. }
             | GossipNews::Drill { .. } => {}
             GossipNews::Withdrawn { host, service } => drop(self.heard.remove(&(host.as_str().to_owned(), service))),
             GossipNews::Status { host, incarnation, status } => {

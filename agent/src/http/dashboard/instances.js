@@ -1,4 +1,4 @@
-// The instances of a service: those with a reduced weight on any host, and all that this host calls.
+// The instances of a service: the outliers of any host, and all that this host calls.
 
 /** @import { BadCalls, CalledInstance, CalledInstances, ReducedInstance } from "./views" */
 
@@ -33,7 +33,7 @@ function reducedRow({ service, instance, weight_ppm, share_ppm, hosts, is_applie
     element("td.name", serviceLink(`${service}/${instance}`)),
     element("td.cause", rates(calls), is_failing && "; none succeeds now", element("small", evidence), spread),
     figure(hosts === 1 ? "host" : "hosts", number(hosts)),
-    figure("weight", (is_applied ? "" : "would be ") + percent(weight_ppm, 1e6)),
+    figure("weight", weight_ppm < 1e6 ? (is_applied ? "" : "would be ") + percent(weight_ppm, 1e6) : "–"),
     figure("of calls", percent(share_ppm, 1e6)),
   );
 }
@@ -50,11 +50,13 @@ function status({ is_forced_open, is_outlier, failures_in_a_row, failed_ago_ms, 
 /** @param {CalledInstance} called */
 function calledRow(called) {
   const { instance, share_ppm, weight_ppm, calls, mean_latency_us } = called;
+  // A full weight would make a failing instance look healthy.
+  const hasWeight = weight_ppm < 1e6 || (!called.is_outlier && called.failures_in_a_row === 0);
   return element(
     "tr",
     element("td.name", instance, " ", status(called)),
     figure("of calls", percent(share_ppm, 1e6)),
-    figure("weight", percent(weight_ppm, 1e6)),
+    figure("weight", hasWeight ? percent(weight_ppm, 1e6) : "–"),
     figure("failed", percent(calls.failed_ppm, 1e6)),
     figure("slow", percent(calls.slow_ppm, 1e6)),
     figure("mean latency", mean_latency_us === null ? "–" : latency(mean_latency_us)),

@@ -94,7 +94,8 @@ export function badges({ verdict, is_shadow, hosts, since }) {
 export function since({ verdict, since: start, lasted_ms, is_since_estimated }) {
   if (start === null || lasted_ms === null) return [];
   const lasted = (is_since_estimated ? "at least " : "") + duration(lasted_ms);
-  return [timeOf(Date.parse(start)), element("small", verdict === "recovering" ? `began ${lasted} ago` : `for ${lasted}`)];
+  const event = verdict === "healthy" ? "incident ended" : verdict === "recovering" && "began";
+  return [timeOf(Date.parse(start)), element("small", event ? `${event} ${lasted} ago` : `for ${lasted}`)];
 }
 
 /** @param {Calls<number> | null} rates */

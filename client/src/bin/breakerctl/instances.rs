@@ -14,7 +14,8 @@ pub(crate) fn render(instances: &CalledInstances, screen: Screen) -> String {
     let figures = ["SHARE", "WEIGHT", "FAILED", "SLOW", "LATENCY"].map(Column::right);
     let mut table = Table::new([Column::left("INSTANCE", 16)].into_iter().chain(figures).collect(), "STATUS");
     for of in &instances.listed {
-        let shares = [of.share_ppm, of.weight_ppm, of.calls.failed_ppm, of.calls.slow_ppm].map(Some).map(percent);
+        let shares = [Some(of.share_ppm), of.telling_weight_ppm(), Some(of.calls.failed_ppm), Some(of.calls.slow_ppm)]
+            .map(percent);
         let figures = shares.into_iter().chain([of.mean_latency_us.map_or("-".to_owned(), brief_us)]).map(Cell::from);
         let status = Cell::inked(&of.status().unwrap_or_default(), Ink::Warning);
         table.push([of.instance.as_str().into()].into_iter().chain(figures).chain([status]).collect());

@@ -138,12 +138,14 @@ fn services(seen: &StatusView, listed: &[&ServiceStatus]) -> Table {
     for service in listed {
         let above = seen.refusing_above(service);
         let retry = service.retry_after_ms.or_else(|| above?.retry_after_ms);
+        let summary = seen.summary(service);
+        let (failed_ppm, calls) = summary.failure_rate();
         table.push(vec![
             service.service.as_str().into(),
-            Cell::of_service(&seen.summary(service)),
-            percent(service.window.failure_rate_ppm).into(),
+            Cell::of_service(&summary),
+            percent(failed_ppm).into(),
             percent(service.window.slow_rate_ppm).into(),
-            count(service.window.total).into(),
+            count(calls).into(),
             retry.map_or("-".to_owned(), brief).into(),
             why(seen, service).into(),
         ]);

@@ -46,7 +46,7 @@ pub(crate) fn render(seen: &StatusView, service: &ServiceStatus, peers: WithPeer
         .chain(rejected)
         .chain(warning)
         .chain(evidence::facts(&summary))
-        .chain(window(&service.window))
+        .chain(window(&service.window, summary.failure_rate().0))
         .chain(summary.counted_under().is_none().then(|| totals(service)))
         .chain(seen.status.workers.iter().map(|pool| ("workers", pool.to_string())))
         .chain(latency)
@@ -98,14 +98,14 @@ fn breaker(summary: &Summary<'_>) -> impl Iterator<Item = (&'static str, String)
 }
 
 /// The rates and counts of the window; nothing if it is empty.
-fn window(window: &WindowStatus) -> Vec<(&'static str, String)> {
+fn window(window: &WindowStatus, failed_ppm: Option<u32>) -> Vec<(&'static str, String)> {
     let WindowStatus { total, failed, slow, timeouts, consecutive_failures, .. } = *window;
     if total == 0 {
         return Vec::new();
     }
     let rates = format!(
         "failed {}, slow {}, mean latency {}",
-        percent(window.failure_rate_ppm),
+        percent(failed_ppm),
         percent(window.slow_rate_ppm),
         window.average_us.map_or("-".to_owned(), brief_us)
     );
