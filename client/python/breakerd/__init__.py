@@ -15,19 +15,7 @@ Most calls need no request: the agent publishes its decisions on a page of share
 it. A background thread reports outcomes in batches. `agent/docs/socket.md` specifies the socket protocol, and
 `agent/docs/shared-memory.md` the page. This package needs only the standard library.
 
-Applications use `client`, `service`, `permit` and `best_of`, and their tests `testing`. `outcomes`, `databases` and
-`causes` classify exceptions and answers, by the table in `codes`, the deprecated `guesses` and the application's `classifier`.
-`exchange`, `reading` and `redirects` serve the HTTP adapters, `forks` resets a child process,
-`answers` tracks answers that complete after their function returns, `nesting` shares a permit
-between nested guards, `page` counts calls decided by the page, `backlog` keeps the outcomes of unguarded calls,
-`session` holds the connection, and `wire` encodes its messages. `fallback` and `cache` follow the policy's fallback,
-`retries` advises a retry library, `states` and `events` serve listeners, and `local` decides without an agent.
-`admission` gets a call its worker from a `pool` by the rule in `reserve`, and `accounts` reports that. `origins` and
-`scope_counts` group the calls by request. `sizes` finds the pool with `servers`, `gunicorn` and `loops`. With the option
-`wait`, the handle in `waiting` makes each call a `waiter`, which repeats its `attempt` in one of the `queues`, and sleeps
-with `alarms`.
-`request_block` and `middleware` open the scope that records a request's `progress`. `earned` allows retries that help.
-A `repeatable_choice` or `repeatable_request` is a `repetition`. Each attempt is a `contender`, and async ones `race`.
+The modules at this level define the public names. The folders are internal, and `agent/docs/architecture.md` has their map.
 """
 
 from .best_of import BestOf

@@ -14,8 +14,8 @@ from threading import Lock
 from time import monotonic
 from typing import Any
 
-from . import forks
-from .causes import is_control_flow, rejection_in
+from .base import forks
+from .outcome.causes import is_control_flow, rejection_in
 
 
 class BestOf:

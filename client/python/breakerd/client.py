@@ -19,37 +19,10 @@ from dataclasses import dataclass, replace
 from time import monotonic, monotonic_ns
 from typing import TypeVar
 
-from . import forks, honouring, loops, mistakes, servers, sizes
-from .accounts import Accounts
-from .admission import Undecided
-from .attempt import Attempt
-from .attempt_scope import is_inside_attempt
-from .backlog import Backlog
-from .choice import Choice
-from .earned import Earnings
-from .events import Events, Listener
-from .fallback import Rule
-from .instances import Instances
-from .lateness import Lateness
-from .local import LocalBreaker, LocalBreakers
-from .names import SERVICES_MAX, checked, is_well_formed
-from .page import SHARE, TRACKING, Slot, Tally, purpose_of
-from .permit import Call, Permit
-from .progress import acquiring
-from .queues import Queues
-from .rejected import EVIDENCE, STATES, Rejected
-from .repeatable_choice import RepeatableChoice
-from .results import SUCCESS
-from .retries import Budgets
-from .service import Function, Service
-from .session import DEADLINE_MAX, GRACE, PATIENCE, TROUBLE, Session
-from .slots import Ticket
-from .states import States
-from .strikes import Strikes
-from .upstreams import Upstreams
-from .waiting import WaitingService, checked_wait
-from .weights import BALANCED_MAX, Subscription, Weights
-from .wire import (
+from .balance.upstreams import Upstreams
+from .base import forks, loops, mistakes
+from .base.names import SERVICES_MAX, checked, is_well_formed
+from .base.wire import (
     BUSY,
     DELAYED,
     FAILED,
@@ -66,6 +39,35 @@ from .wire import (
     hello_in,
     pack,
 )
+from .call import honouring
+from .call.admission import Undecided
+from .call.attempt import Attempt
+from .call.attempt_scope import is_inside_attempt
+from .call.page import SHARE, TRACKING, Slot, Tally, purpose_of
+from .call.strikes import Strikes
+from .choose.choice import Choice
+from .choose.instances import Instances
+from .choose.weights import BALANCED_MAX, Subscription, Weights
+from .events import Events, Listener
+from .fallback import Rule
+from .link.backlog import Backlog
+from .link.session import DEADLINE_MAX, GRACE, PATIENCE, TROUBLE, Session
+from .link.states import States
+from .local import LocalBreaker, LocalBreakers
+from .outcome.results import SUCCESS
+from .permit import Call, Permit
+from .pool import servers, sizes
+from .pool.accounts import Accounts
+from .pool.progress import acquiring
+from .pool.slots import Ticket
+from .rejected import EVIDENCE, STATES, Rejected
+from .repeat.earned import Earnings
+from .repeat.lateness import Lateness
+from .repeat.repeatable_choice import RepeatableChoice
+from .retries import Budgets
+from .service import Function, Service
+from .wait.queues import Queues
+from .wait.waiting import WaitingService, checked_wait
 
 T = TypeVar("T")
 

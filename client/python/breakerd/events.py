@@ -17,8 +17,9 @@ from dataclasses import dataclass
 from time import monotonic
 from typing import Protocol
 
-from . import forks, inner, mistakes
-from .names import SERVICES_MAX
+from .base import forks, mistakes
+from .base.names import SERVICES_MAX
+from .call import inner
 from .permit import NO_PERMIT, held, set_enclosing
 from .rejected import Rejected
 

@@ -12,15 +12,15 @@ from contextvars import ContextVar
 from dataclasses import dataclass
 from typing import Any, Generic, Literal, Protocol, TypeVar
 
-from . import mistakes
-from .cache import Cache, Key, Limits
-from .causes import is_control_flow, rejection_in
-from .classifier import Classifier, Classify
-from .inner import InnerCalls
-from .outcomes import FAILURES, GOOD, as_reported, is_negative, is_unserved, of_answer
-from .results import IGNORED, SUCCESS
-from .scopes import CacheScope
-from .wire import CACHED, DEFAULT, DEGRADED
+from .base import mistakes
+from .base.wire import CACHED, DEFAULT, DEGRADED
+from .cache.cache import Cache, Key, Limits
+from .cache.sharing import CacheScope
+from .call.inner import InnerCalls
+from .outcome.causes import is_control_flow, rejection_in
+from .outcome.classifier import Classifier, Classify
+from .outcome.outcomes import FAILURES, GOOD, as_reported, is_negative, is_unserved, of_answer
+from .outcome.results import IGNORED, SUCCESS
 
 T = TypeVar("T")
 Function = Callable[..., Any]

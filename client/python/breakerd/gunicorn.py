@@ -13,7 +13,7 @@ import os
 import sys
 from typing import Any
 
-from . import origins, servers
+from .pool import origins, servers
 
 __all__ = ["nworkers_changed", "post_fork"]
 

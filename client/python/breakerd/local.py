@@ -10,10 +10,10 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from time import monotonic
 
-from .names import SERVICES_MAX
+from .base.names import SERVICES_MAX
+from .outcome.results import ABANDONED, CANCELLED, IGNORED, POOL_TIMEOUT, SUCCESS, THROTTLED
 from .permit import Call
 from .rejected import Rejected
-from .results import ABANDONED, CANCELLED, IGNORED, POOL_TIMEOUT, SUCCESS, THROTTLED
 
 
 @dataclass(frozen=True)

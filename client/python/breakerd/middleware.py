@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping, Sized
 from typing import Any, cast
 
-from . import forks
-from .progress import Binding, RequestScope, current_request, request_scope
+from .base import forks
+from .pool.progress import Binding, RequestScope, current_request, request_scope
 
 
 class WSGIMiddleware:

@@ -11,12 +11,15 @@ from contextvars import ContextVar
 from time import monotonic_ns
 from typing import Protocol, TypeVar
 
-from . import forks, mistakes
-from .attempt_scope import attempt_scope
-from .causes import attribute, leaves, rejection_in
-from .classifier import Classifier
-from .marks import Mark, mark_of, set_mark
-from .outcomes import (
+from .base import forks, mistakes
+from .base.timer import STREAM_WAIT, timer
+from .base.wire import CALL_US_MAX, KIND_MAX
+from .call.attempt_scope import attempt_scope
+from .call.strikes import Strikes
+from .outcome.causes import attribute, leaves, rejection_in
+from .outcome.classifier import Classifier
+from .outcome.marks import Mark, mark_of, set_mark
+from .outcome.outcomes import (
     FAILURES,
     GOOD,
     NOT_MADE,
@@ -28,14 +31,11 @@ from .outcomes import (
     of_error,
     of_status,
 )
-from .pool import Worker
-from .progress import RequestCall
-from .results import ABANDONED, CANCELLED, FAILURE, HOST, IGNORED, SERVICE, SUCCESS, THROTTLED, TIMEOUT, Outcome
-from .retry_after import is_in_headers, wait_in_error, wait_in_headers, wait_of
-from .slots import Ticket
-from .strikes import Strikes
-from .timer import STREAM_WAIT, timer
-from .wire import CALL_US_MAX, KIND_MAX
+from .outcome.results import ABANDONED, CANCELLED, FAILURE, HOST, IGNORED, SERVICE, SUCCESS, THROTTLED, TIMEOUT, Outcome
+from .outcome.retry_after import is_in_headers, wait_in_error, wait_in_headers, wait_of
+from .pool.pool import Worker
+from .pool.progress import RequestCall
+from .pool.slots import Ticket
 
 Self = TypeVar("Self", bound="Permit")
 # The outcome, microseconds, the kind of failure, whose fault, and the class names of the exception with any wait last.

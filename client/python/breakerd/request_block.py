@@ -8,8 +8,8 @@ from collections.abc import Callable
 from contextlib import ExitStack
 from typing import Any, TypeVar, cast
 
-from . import forks
-from .progress import Binding, RequestScope, current_request, request_scope
+from .base import forks
+from .pool.progress import Binding, RequestScope, current_request, request_scope
 
 F = TypeVar("F", bound=Callable[..., Any])
 

@@ -7,8 +7,8 @@ from contextlib import contextmanager
 from contextvars import ContextVar
 from typing import Any
 
-from .attempt_scope import is_inside_attempt
-from .progress import Binding
+from .call.attempt_scope import is_inside_attempt
+from .pool.progress import Binding
 
 
 @contextmanager

@@ -10,14 +10,14 @@ from dataclasses import dataclass
 from time import monotonic, monotonic_ns
 from typing import Any, NamedTuple, Protocol
 
-from .causes import attribute, rejection_in, wrapped
-from .classifier import Classifier, Classify
+from .base.names import SERVICES_MAX
 from .fallback import fallbacks_run
-from .marks import mark_of
-from .names import SERVICES_MAX
-from .outcomes import FAILURES, as_reported, is_unserved, of_answer, of_error
-from .results import FAILURE, SUCCESS
-from .retry_after import has_wait, seconds_of, wait_in_error, wait_in_headers
+from .outcome.causes import attribute, rejection_in, wrapped
+from .outcome.classifier import Classifier, Classify
+from .outcome.marks import mark_of
+from .outcome.outcomes import FAILURES, as_reported, is_unserved, of_answer, of_error
+from .outcome.results import FAILURE, SUCCESS
+from .outcome.retry_after import has_wait, seconds_of, wait_in_error, wait_in_headers
 
 
 class RetrySource(Protocol):

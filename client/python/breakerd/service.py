@@ -13,17 +13,16 @@ from time import monotonic_ns
 from types import FunctionType
 from typing import Any, ParamSpec, Protocol, TypeVar, overload
 
-from . import forks, holding, inner, nesting
-from .admission import Admission, Owner, Undecided, spare_worker
-from .answers import awaited, followed
-from .classifier import Classifier, Classify
-from .events import Events, Source
-from .fallback import Answer as FallbackAnswer
-from .fallback import Fallbacks, RuleSource, falling_back
-from .forks import unforked
-from .local import LocalBreakers
-from .names import check_form
-from .page import (
+from .base import forks
+from .base.forks import unforked
+from .base.names import check_form
+from .base.proxy import GeneratorFunction
+from .base.wire import PICK_AGENT, PICK_CLIENT, Answer
+from .cache.sharing import CacheScope
+from .call import holding, inner, nesting
+from .call.admission import Admission, Owner, Undecided, spare_worker
+from .call.answers import awaited, followed
+from .call.page import (
     ALL_PPM,
     EVIDENCE_AT,
     PERMIT,
@@ -38,17 +37,19 @@ from .page import (
     purpose_of,
     seconds_until,
 )
+from .call.strikes import Strikes
+from .events import Events, Source
+from .fallback import Answer as FallbackAnswer
+from .fallback import Fallbacks, RuleSource, falling_back
+from .local import LocalBreakers
+from .outcome.classifier import Classifier, Classify
+from .outcome.results import SUCCESS
 from .permit import Call, Permit, enclosing, set_enclosing
-from .pool import Account, RequestStack, Worker
-from .progress import Binding, RequestCall, RequestScope, acquiring, current_request
-from .proxy import GeneratorFunction
+from .pool.pool import Account, RequestStack, Worker
+from .pool.progress import Binding, RequestCall, RequestScope, acquiring, current_request
+from .pool.slots import SlotLentError
 from .rejected import CODE_BY_STATE, EVIDENCE, STATES, WHOSE, Rejected
-from .results import SUCCESS
 from .retries import Retries, RetrySource
-from .scopes import CacheScope
-from .slots import SlotLentError
-from .strikes import Strikes
-from .wire import PICK_AGENT, PICK_CLIENT, Answer
 
 P = ParamSpec("P")
 T = TypeVar("T")

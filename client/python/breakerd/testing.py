@@ -10,20 +10,20 @@ from dataclasses import dataclass, field
 from time import monotonic_ns
 from typing import NamedTuple
 
-from . import sizes
-from .accounts import Accounts
-from .attempt import Attempt
+from .base.names import checked
+from .call.attempt import Attempt
+from .call.honouring import honoured_permit
+from .choose.weights import Standing, Weights
 from .client import Client
 from .fallback import Rule
-from .honouring import honoured_permit
-from .names import checked
-from .outcomes import is_ignored_status
+from .outcome.outcomes import is_ignored_status
+from .outcome.results import CANCELLED, FAILURE, RESULTS, SUCCESS, TIMEOUT
 from .permit import Call, Permit, covers
+from .pool import sizes
+from .pool.accounts import Accounts
 from .rejected import Rejected
-from .results import CANCELLED, FAILURE, RESULTS, SUCCESS, TIMEOUT
 from .service import Service
-from .waiting import checked_wait
-from .weights import Standing, Weights
+from .wait.waiting import checked_wait
 
 
 class Outcome(NamedTuple):

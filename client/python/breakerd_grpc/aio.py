@@ -10,7 +10,7 @@ from typing import Any, ClassVar
 import grpc
 
 import breakerd
-from breakerd.deadlines import Deadline
+from breakerd.base.deadlines import Deadline
 
 from .channels import GuardedChannel
 from .invocations import Handle, Invocation, Method, snapshot

@@ -11,9 +11,10 @@ from typing import Any, ClassVar
 
 import grpc
 
-from breakerd import Client, Permit, forks
-from breakerd.deadlines import Deadline
-from breakerd.waiting import WaitingService
+from breakerd import Client, Permit
+from breakerd.base import forks
+from breakerd.base.deadlines import Deadline
+from breakerd.wait.waiting import WaitingService
 
 from .channels import GuardedChannel
 from .invocations import Handle, Invocation, Method, snapshot

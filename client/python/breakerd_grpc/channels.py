@@ -8,9 +8,9 @@ from typing import Any, ClassVar
 import grpc
 
 import breakerd
-from breakerd import mistakes
-from breakerd.names import is_well_formed
-from breakerd.waiting import checked_wait
+from breakerd.base import mistakes
+from breakerd.base.names import is_well_formed
+from breakerd.wait.waiting import checked_wait
 
 from .invocations import Invocation, Method
 

@@ -15,9 +15,9 @@ from typing import Any
 import grpc
 
 from breakerd import Permit, Rejected, Service
-from breakerd.deadlines import Deadline, DeadlineError, current_deadline
-from breakerd.progress import Binding
-from breakerd.streams import observer_of
+from breakerd.base.deadlines import Deadline, DeadlineError, current_deadline
+from breakerd.call.streams import observer_of
+from breakerd.pool.progress import Binding
 
 from .reports import Report, StreamReport
 

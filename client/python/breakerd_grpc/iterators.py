@@ -9,7 +9,7 @@ from typing import Any
 
 import grpc
 
-from breakerd.outcomes import grpc_code
+from breakerd.outcome.outcomes import grpc_code
 
 
 class IteratedCall:

@@ -12,10 +12,10 @@ from typing import Any
 import grpc
 
 from breakerd import Permit
-from breakerd.deadlines import Deadline
-from breakerd.outcomes import GOOD, NOT_MADE, TIMED_OUT, of_error, of_grpc
-from breakerd.results import ABANDONED, SERVICE, Outcome
-from breakerd.streams import KnownStream, watch_headers
+from breakerd.base.deadlines import Deadline
+from breakerd.call.streams import KnownStream, watch_headers
+from breakerd.outcome.outcomes import GOOD, NOT_MADE, TIMED_OUT, of_error, of_grpc
+from breakerd.outcome.results import ABANDONED, SERVICE, Outcome
 
 SEND_MAX = 1.0  # Seconds. Flow control does not explain a slower send.
 # Only these details tell a caller's cancellation from a server's.

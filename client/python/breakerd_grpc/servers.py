@@ -11,7 +11,7 @@ from typing import Any
 import grpc
 
 import breakerd
-from breakerd.progress import Binding, RequestScope, request_scope
+from breakerd.pool.progress import Binding, RequestScope, request_scope
 
 from .channels import service_of
 

@@ -42,17 +42,17 @@ from contextlib import suppress
 from typing import Any, TypeVar, cast
 
 import breakerd
-from breakerd.balancing import Detour, Route, Trail
-from breakerd.contender import NoRoomError
-from breakerd.exchange import Exchange, Gate, Source
-from breakerd.hosts import host_name
-from breakerd.internals import first_difference
+from breakerd.balance.balancing import Detour, Route, Trail
+from breakerd.balance.internals import first_difference
+from breakerd.balance.repeatable_request import RepeatableRequest
+from breakerd.base.hosts import host_name
+from breakerd.call.reading import Reading
+from breakerd.http.exchange import Exchange, Gate, Source
+from breakerd.http.redirects import Redirect, leading_to
 from breakerd.permit import NO_PERMIT
-from breakerd.reading import Reading
-from breakerd.redirects import Redirect, leading_to
-from breakerd.repeatable_request import RepeatableRequest
+from breakerd.repeat.contender import NoRoomError
 from breakerd.request_marks import may_repeat
-from breakerd.waiting import checked_wait
+from breakerd.wait.waiting import checked_wait
 
 from .pools import DETOUR, balance_transport, has_room
 

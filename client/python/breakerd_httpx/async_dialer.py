@@ -10,9 +10,9 @@ from typing import Any
 
 import anyio
 
-from breakerd import loops
-from breakerd.balancing import Link
-from breakerd.dialing import STAGGER, Address, Dial, is_tls_refusal, is_unpatched
+from breakerd.balance.balancing import Link
+from breakerd.balance.dialing import STAGGER, Address, Dial, is_tls_refusal, is_unpatched
+from breakerd.base import loops
 
 from .dialer import Dialer, as_in_httpcore
 

@@ -12,9 +12,9 @@ from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from typing import Any
 
-from breakerd.balancing import Link, Route
-from breakerd.dialing import Address, Dial, Limits, is_unpatched
-from breakerd.internals import first_difference
+from breakerd.balance.balancing import Link, Route
+from breakerd.balance.dialing import Address, Dial, Limits, is_unpatched
+from breakerd.balance.internals import first_difference
 
 
 def missing_for_dialer(core: Any, connection: object) -> str | None:

@@ -8,9 +8,9 @@ from typing import Any
 
 import anyio
 
-from breakerd.attempt_scope import attempt_scope
-from breakerd.balancing import Route
-from breakerd.tasks import Task
+from breakerd.balance.balancing import Route
+from breakerd.base.tasks import Task
+from breakerd.call.attempt_scope import attempt_scope
 
 LANES_MAX = 6  # A few callers then reach most pods of a small service.
 WAIT = 0.1  # Seconds. That covers a handshake within a region, and a call then takes a busy connection.

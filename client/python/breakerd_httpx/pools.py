@@ -8,8 +8,8 @@ from contextlib import suppress
 from operator import attrgetter
 from typing import Any
 
-from breakerd.balancing import Detour, Route, Trail, extend, routing
-from breakerd.internals import first_difference
+from breakerd.balance.balancing import Detour, Route, Trail, extend, routing
+from breakerd.balance.internals import first_difference
 
 from .dialer import SyncDialer, missing_for_dialer
 from .quick_start import Converted, with_quick_start

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any
 
-from breakerd.balancing import extend
+from breakerd.balance.balancing import extend
 
 
 class Converted:

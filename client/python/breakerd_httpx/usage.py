@@ -10,7 +10,7 @@ import weakref
 from collections.abc import Callable
 from typing import Any
 
-from breakerd.balancing import Link, Route, routing
+from breakerd.balance.balancing import Link, Route, routing
 
 
 class Usage:

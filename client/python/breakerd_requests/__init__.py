@@ -50,15 +50,15 @@ from urllib3 import HTTPResponse, Retry, Timeout
 from urllib3.exceptions import EmptyPoolError
 
 import breakerd
-from breakerd.balancing import Detour, Route, Trail, routing
-from breakerd.contender import NoRoomError
-from breakerd.exchange import Exchange, Gate
-from breakerd.hosts import host_name
-from breakerd.reading import Reading
-from breakerd.redirects import Redirect, leading_to
-from breakerd.repeatable_request import RepeatableRequest
+from breakerd.balance.balancing import Detour, Route, Trail, routing
+from breakerd.balance.repeatable_request import RepeatableRequest
+from breakerd.base.hosts import host_name
+from breakerd.call.reading import Reading
+from breakerd.http.exchange import Exchange, Gate
+from breakerd.http.redirects import Redirect, leading_to
+from breakerd.repeat.contender import NoRoomError
 from breakerd.request_marks import may_repeat
-from breakerd.waiting import checked_wait
+from breakerd.wait.waiting import checked_wait
 
 from .attempts import Attempts, MaxRetries, own_retries, send_once
 from .pools import balance_pool, has_room

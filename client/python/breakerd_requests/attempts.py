@@ -10,10 +10,11 @@ from typing import Any
 import requests
 from urllib3 import Retry, connection_from_url, exceptions
 
-from breakerd import Permit, Rejected, inner
-from breakerd.backoff import is_final
-from breakerd.exchange import Exchange
-from breakerd.progress import Binding
+from breakerd import Permit, Rejected
+from breakerd.call import inner
+from breakerd.call.backoff import is_final
+from breakerd.http.exchange import Exchange
+from breakerd.pool.progress import Binding
 
 REJECTIONS_MAX = 1_000  # Ends a `Retry` without a limit, as the recursion limit does in urllib3.
 # The first match decides.

@@ -13,9 +13,9 @@ from urllib3 import exceptions
 from urllib3.connection import HTTPConnection, HTTPSConnection
 from urllib3.util import connection as sockets
 
-from breakerd.balancing import Link, routing
-from breakerd.dialing import Address, Dial, Limits, is_unpatched
-from breakerd.internals import first_difference
+from breakerd.balance.balancing import Link, routing
+from breakerd.balance.dialing import Address, Dial, Limits, is_unpatched
+from breakerd.balance.internals import first_difference
 
 
 def missing_for_dialer() -> str | None:

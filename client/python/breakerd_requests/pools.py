@@ -6,8 +6,8 @@ from typing import Any
 
 import urllib3
 
-from breakerd.balancing import Detour, Link, Route, Trail, extend, routing
-from breakerd.internals import first_difference
+from breakerd.balance.balancing import Detour, Link, Route, Trail, extend, routing
+from breakerd.balance.internals import first_difference
 
 from .dialer import Dialer, has_default_dialer, missing_for_dialer
 

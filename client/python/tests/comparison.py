@@ -18,7 +18,7 @@ from typing import Any
 from unittest import mock
 
 import breakerd
-from breakerd import session
+from breakerd.link import session
 from breakerd.testing import RESULTS
 
 from .stage import PATIENCE, Stage, wait_for

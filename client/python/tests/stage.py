@@ -22,7 +22,7 @@ from typing import Any, TypeVar
 from unittest import mock
 
 import breakerd
-from breakerd import session
+from breakerd.link import session
 
 T = TypeVar("T")
 

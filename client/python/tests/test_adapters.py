@@ -16,7 +16,7 @@ import requests
 import tenacity
 
 import breakerd
-from breakerd.outcomes import HOST, of_error
+from breakerd.outcome.outcomes import HOST, of_error
 from breakerd.testing import FakeClient
 from breakerd_httpx import AsyncBreakerTransport, BreakerTransport, guard
 from breakerd_requests import BreakerAdapter

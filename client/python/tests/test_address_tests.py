@@ -2,8 +2,8 @@
 
 import asyncio
 
-from breakerd import upstreams
-from breakerd.weights import Weights
+from breakerd.balance import upstreams
+from breakerd.choose.weights import Weights
 
 from .pods import A, B, for_each_client
 from .stage import wait_for

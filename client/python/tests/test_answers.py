@@ -14,7 +14,7 @@ from typing import Any
 from unittest import mock
 
 import breakerd
-from breakerd.outcomes import ABANDONED, CANCELLED, FAILURE, SUCCESS, THROTTLED, TIMEOUT
+from breakerd.outcome.outcomes import ABANDONED, CANCELLED, FAILURE, SUCCESS, THROTTLED, TIMEOUT
 from breakerd.permit import Call
 
 
@@ -232,7 +232,7 @@ class Answers(unittest.TestCase):
 
     def test_readers_may_take_their_time(self) -> None:
         service, slow = self.service, mock.Mock(side_effect=range(0, 10**12, 10**9))
-        with mock.patch("breakerd.permit.monotonic_ns", slow), mock.patch("breakerd.reading.monotonic_ns", slow):
+        with mock.patch("breakerd.permit.monotonic_ns", slow), mock.patch("breakerd.call.reading.monotonic_ns", slow):
             self.assertEqual(list(service.call(pieces, False)), [1, 2])
         self.assertEqual(self.told[0][1], 10**6, "only the first piece was waited for")
 
@@ -250,7 +250,7 @@ class Answers(unittest.TestCase):
             end(future)
             self.assertEqual(self.outcomes(), [outcome])
 
-    @mock.patch("breakerd.reading.STALL_MIN_US", 1)
+    @mock.patch("breakerd.call.reading.STALL_MIN_US", 1)
     def test_a_caller_who_gives_up_is_told_with_the_time_he_waited(self) -> None:
         async def hang() -> None:
             await asyncio.sleep(60)

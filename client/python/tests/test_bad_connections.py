@@ -9,10 +9,10 @@ import h2.config
 import h2.connection
 import h2.events
 
-from breakerd import upstreams
-from breakerd.attempt_scope import AttemptScope, attempt_scope
-from breakerd.balancing import Link
-from breakerd.results import RESULTS
+from breakerd.balance import upstreams
+from breakerd.balance.balancing import Link
+from breakerd.call.attempt_scope import AttemptScope, attempt_scope
+from breakerd.outcome.results import RESULTS
 
 from .pods import for_each_client
 from .stage import ROOT, wait_for

@@ -7,7 +7,7 @@ from unittest import mock
 import httpx
 import requests
 
-from breakerd import stream_body
+from breakerd.http import stream_body
 from breakerd.testing import FakeClient
 from breakerd_httpx import guard
 from breakerd_requests import BreakerAdapter

@@ -9,7 +9,8 @@ import time
 from unittest import mock
 
 import breakerd
-from breakerd import page, session
+from breakerd.call import page
+from breakerd.link import session
 
 from .stage import Stage, wait_for
 

@@ -13,8 +13,11 @@ import anyio
 import tenacity
 
 import breakerd
-from breakerd import instances, pool, reserve, session, weights, wire
-from breakerd.results import SUCCESS
+from breakerd.base import wire
+from breakerd.choose import instances, weights
+from breakerd.link import session
+from breakerd.outcome.results import SUCCESS
+from breakerd.pool import pool, reserve
 from breakerd.testing import FakeClient
 
 from .stage import PATIENCE, Stage, wait_for

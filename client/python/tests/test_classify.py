@@ -9,7 +9,7 @@ import tenacity
 from aiohttp import web
 
 import breakerd
-from breakerd import mistakes
+from breakerd.base import mistakes
 from breakerd.testing import FakeClient
 
 from .stage import Stage, wait_for

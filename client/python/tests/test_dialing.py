@@ -15,9 +15,9 @@ import requests
 import urllib3
 
 import breakerd
-from breakerd import balancing, dialing, upstreams
-from breakerd.weighing import Weighing
-from breakerd.weights import Standing, Weights
+from breakerd.balance import balancing, dialing, upstreams
+from breakerd.balance.weighing import Weighing
+from breakerd.choose.weights import Standing, Weights
 from breakerd_httpx import AsyncBreakerTransport, BreakerTransport
 
 from .pods import IPS, A, B, C, PodStage, for_each_client, tls_context

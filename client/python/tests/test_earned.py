@@ -9,8 +9,8 @@ from unittest import mock
 import httpx
 import tenacity
 
-from breakerd import earned
-from breakerd.results import FAILURE, SUCCESS
+from breakerd.outcome.results import FAILURE, SUCCESS
+from breakerd.repeat import earned
 
 from .stage import PATIENCE, ROOT, Stage, wait_for
 from .test_nesting import COUNTING

@@ -15,7 +15,7 @@ import requests
 import tenacity
 
 import breakerd
-from breakerd.cache import INVALIDATIONS_MAX
+from breakerd.cache.cache import INVALIDATIONS_MAX
 from breakerd.testing import FakeClient
 
 

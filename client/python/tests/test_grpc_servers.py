@@ -13,7 +13,7 @@ from unittest import mock
 import grpc
 
 import breakerd
-from breakerd.progress import current_request
+from breakerd.pool.progress import current_request
 from breakerd_grpc import AsyncServerInterceptor, ServerInterceptor
 
 from .grpc_stage import KINDS, STOCK, GrpcStage

@@ -11,9 +11,9 @@ from typing import Any
 from unittest import mock
 
 import breakerd
-from breakerd.outcomes import CANCELLED, FAILURE, SUCCESS, TIMEOUT, of_error
+from breakerd.base.timer import timer
+from breakerd.outcome.outcomes import CANCELLED, FAILURE, SUCCESS, TIMEOUT, of_error
 from breakerd.permit import Call
-from breakerd.timer import timer
 
 from .stage import PATIENCE
 

@@ -6,7 +6,7 @@ from unittest import mock
 import tenacity
 
 import breakerd
-from breakerd.session import Session
+from breakerd.link.session import Session
 from breakerd.testing import FakeClient
 
 from .stage import Stage, wait_for
@@ -62,7 +62,7 @@ class Honouring(Stage):
                 agent.ask("force-open", "database")
                 wait_for("a rejection", lambda service=service: not succeeds(service.call, work, False))
 
-    @mock.patch("breakerd.session.SLOTS_SINCE", 2**16)
+    @mock.patch("breakerd.link.session.SLOTS_SINCE", 2**16)
     def test_a_call_beyond_the_limit_of_an_older_agent_is_reported_and_not_retried(self):
         agent = self.agent(COUNTING + ", max_concurrent: 1")
         client, other = self.client(agent), self.client(agent)

@@ -5,8 +5,8 @@ from collections.abc import Iterator
 from concurrent.futures import Future
 from unittest import mock
 
-from breakerd import page, streams
-from breakerd.reading import Reading
+from breakerd.call import page, streams
+from breakerd.call.reading import Reading
 
 from .stage import Stage, wait_for
 

@@ -8,7 +8,7 @@ import re
 import unittest
 from collections.abc import Callable
 
-from breakerd.instances import COMPARED_MAX, Instances
+from breakerd.choose.instances import COMPARED_MAX, Instances
 
 from .stage import ROOT
 

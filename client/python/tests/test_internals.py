@@ -10,7 +10,7 @@ import httpx
 import requests
 import urllib3
 
-from breakerd.internals import first_difference
+from breakerd.balance.internals import first_difference
 from breakerd.testing import FakeClient
 from breakerd_httpx import BreakerTransport, guard
 

@@ -6,7 +6,7 @@ import ssl
 
 import anyio
 
-from breakerd.weights import Standing, Weights
+from breakerd.choose.weights import Standing, Weights
 from breakerd_httpx import guard
 
 from .pods import IPS, A, B, C, for_each_client, tls_context

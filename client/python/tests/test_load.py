@@ -12,7 +12,7 @@ from concurrent.futures import ThreadPoolExecutor
 from unittest import mock
 
 import breakerd
-from breakerd import page
+from breakerd.call import page
 
 from .stage import PATIENCE, ROOT, Stage, wait_for
 

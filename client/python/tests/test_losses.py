@@ -14,7 +14,8 @@ import time
 from contextlib import suppress
 
 import breakerd
-from breakerd import session, wire
+from breakerd.base import wire
+from breakerd.link import session
 
 from .stage import DEADLINE, PATIENCE, ROOT, SLACK, Stage, wait_for
 

@@ -13,7 +13,7 @@ import httpx
 
 import breakerd
 from breakerd import ASGIMiddleware, WSGIMiddleware
-from breakerd.progress import current_request
+from breakerd.pool.progress import current_request
 
 
 class Wsgi(unittest.TestCase):

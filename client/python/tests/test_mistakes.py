@@ -3,7 +3,7 @@
 from unittest import mock
 
 import breakerd
-from breakerd import mistakes
+from breakerd.base import mistakes
 from breakerd.testing import FakeClient
 
 from .stage import DEADLINE, Agent, Stage

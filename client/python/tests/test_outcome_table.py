@@ -7,8 +7,9 @@ import tempfile
 from contextlib import closing
 from unittest import mock
 
-from breakerd import outcomes, streams
-from breakerd.reading import Reading
+from breakerd.call import streams
+from breakerd.call.reading import Reading
+from breakerd.outcome import outcomes
 from breakerd.testing import FakeClient
 
 from .stage import ROOT, Stage, wait_for

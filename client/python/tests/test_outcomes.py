@@ -16,7 +16,7 @@ from types import SimpleNamespace
 from typing import Any
 
 import breakerd
-from breakerd.outcomes import (
+from breakerd.outcome.outcomes import (
     ABANDONED,
     CANCELLED,
     FAILURE,

@@ -5,9 +5,9 @@ import unittest
 from collections import Counter
 from unittest import mock
 
-from breakerd import instances
-from breakerd.picker import Picker
-from breakerd.weights import Standing, Weights
+from breakerd.choose import instances
+from breakerd.choose.picker import Picker
+from breakerd.choose.weights import Standing, Weights
 
 PICKS = 6_000
 

@@ -12,8 +12,10 @@ from unittest import mock
 import anyio
 
 import breakerd
-from breakerd import admission, origins, pool, reserve, servers, sizes, wire
-from breakerd.reading import Reading
+from breakerd.base import wire
+from breakerd.call import admission
+from breakerd.call.reading import Reading
+from breakerd.pool import origins, pool, reserve, servers, sizes
 
 from .stage import DEADLINE, PATIENCE, PROGRAM, ROOT, Stage, wait_for
 

@@ -75,7 +75,8 @@ class Processes(Stage):
         agent = self.agent("recovery_timeout: 1m")
         program = (
             "import sys, time, breakerd\n"
-            "from breakerd import page, session\n"
+            "from breakerd.call import page\n"
+            "from breakerd.link import session\n"
             "page.MOMENT, session.WAITING_MIN = 10**7, 6 * 10**8\n"
             "client = breakerd.Client(sys.argv[1], 5)\n"
             "service = client.service('payments')\n"

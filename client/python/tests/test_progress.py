@@ -11,7 +11,9 @@ from unittest import mock
 import httpx
 
 import breakerd
-from breakerd import progress, session, wire
+from breakerd.base import wire
+from breakerd.link import session
+from breakerd.pool import progress
 from breakerd.testing import FakeClient
 from breakerd_httpx import guard
 
@@ -127,7 +129,7 @@ class WithAgent(WaitStage):
             self.begin()
             wait_for("the ramp", lambda: self.plain.state() == "ramping")
             # No ordinary call would be in the share.
-            self.patch(mock.patch("breakerd.page.Tally.draws", return_value=False))
+            self.patch(mock.patch("breakerd.call.page.Tally.draws", return_value=False))
             self.assertEqual(self.allowed(50), 50)
 
     def test_work_that_outlives_its_request_is_ordinary(self) -> None:
@@ -155,7 +157,7 @@ class WithAgent(WaitStage):
         self.start("")
         with breakerd.request():
             self.begin()
-            with mock.patch("breakerd.queues.Lane.head", return_value=None):
+            with mock.patch("breakerd.wait.queues.Lane.head", return_value=None):
                 self.host.ask("force-open", "pay")
                 wait_for("the override", lambda: self.plain.state() == "forced_open")
                 self.enqueue(int)

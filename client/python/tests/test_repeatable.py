@@ -15,8 +15,10 @@ import httpx
 import tenacity
 
 import breakerd
-from breakerd import instances, lateness, weights, wire
-from breakerd.results import CANCELLED
+from breakerd.base import wire
+from breakerd.choose import instances, weights
+from breakerd.outcome.results import CANCELLED
+from breakerd.repeat import lateness
 from breakerd.testing import FakeClient
 
 from .stage import DEADLINE, PATIENCE, Stage

@@ -10,7 +10,8 @@ import urllib3
 import breakerd
 import breakerd_httpx
 import breakerd_requests
-from breakerd import lateness, upstreams
+from breakerd.balance import upstreams
+from breakerd.repeat import lateness
 
 from .pods import A, B, PodStage, for_each_client
 from .stage import PATIENCE, wait_for

@@ -7,9 +7,9 @@ from typing import Any
 from unittest import mock
 
 from breakerd import local
-from breakerd.reserve import ALLOW, REJECT, Endpoint, Reserve, Usage
-from breakerd.results import ABANDONED, SUCCESS
-from breakerd.service_pool import PooledName, ServicePool
+from breakerd.outcome.results import ABANDONED, SUCCESS
+from breakerd.pool.reserve import ALLOW, REJECT, Endpoint, Reserve, Usage
+from breakerd.pool.service_pool import PooledName, ServicePool
 
 from .stage import ROOT
 

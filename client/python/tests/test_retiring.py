@@ -10,7 +10,7 @@ import httpx
 import requests
 import urllib3
 
-from breakerd import balancing, upstreams
+from breakerd.balance import balancing, upstreams
 from breakerd_httpx import guard
 
 from .comparison import copied

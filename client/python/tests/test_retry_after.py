@@ -9,7 +9,7 @@ from email.message import Message
 from http.server import BaseHTTPRequestHandler
 
 import breakerd
-from breakerd.retry_after import wait_in_error, wait_in_headers
+from breakerd.outcome.retry_after import wait_in_error, wait_in_headers
 
 from .stage import wait_for
 from .test_http import Http

@@ -21,7 +21,7 @@ import aiohttp
 import grpc
 
 import breakerd
-from breakerd import downloads, reading
+from breakerd.call import downloads, reading
 from breakerd.testing import FakeClient
 
 from .comparison import Comparison, Table, broken_source, cancelled, entered

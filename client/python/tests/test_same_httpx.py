@@ -9,7 +9,7 @@ from unittest import mock
 import httpx
 
 import breakerd
-from breakerd import reading
+from breakerd.call import reading
 from breakerd.testing import FakeClient
 from breakerd_httpx import guard
 

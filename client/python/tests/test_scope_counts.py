@@ -10,8 +10,8 @@ from typing import Any
 from unittest import mock
 
 import breakerd
-from breakerd import pool, progress, reserve, sizes
-from breakerd.reserve import Usage
+from breakerd.pool import pool, progress, reserve, sizes
+from breakerd.pool.reserve import Usage
 
 from .stage import DEADLINE, PATIENCE, Stage, wait_for
 

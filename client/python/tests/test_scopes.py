@@ -13,7 +13,7 @@ from dataclasses import dataclass, field
 from decimal import Decimal
 from typing import Any
 
-from breakerd.scopes import LENGTH_MAX, VALUES_MAX
+from breakerd.cache.sharing import LENGTH_MAX, VALUES_MAX
 from breakerd.testing import FakeClient
 
 Load = Callable[[], object]

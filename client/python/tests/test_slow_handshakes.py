@@ -6,7 +6,7 @@ import time
 import unittest
 from unittest import mock
 
-from breakerd import dialing, upstreams
+from breakerd.balance import dialing, upstreams
 
 from .pods import IPS, for_each_client
 

@@ -7,7 +7,7 @@ import unittest
 from unittest import mock
 
 import breakerd
-from breakerd import page
+from breakerd.call import page
 
 from .stage import PROGRAM, Stage, wait_for
 

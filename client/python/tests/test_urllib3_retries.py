@@ -9,7 +9,7 @@ import requests
 from urllib3 import Retry
 
 import breakerd
-from breakerd import sizes
+from breakerd.pool import sizes
 from breakerd.testing import FakeClient
 from breakerd_requests import BreakerAdapter
 

@@ -21,9 +21,12 @@ import tenacity
 from celery.exceptions import SoftTimeLimitExceeded
 
 import breakerd
-from breakerd import pool, queues, reserve, session, wire
-from breakerd.results import ABANDONED, CANCELLED
+from breakerd.base import wire
+from breakerd.link import session
+from breakerd.outcome.results import ABANDONED, CANCELLED
+from breakerd.pool import pool, reserve
 from breakerd.testing import FakeClient
+from breakerd.wait import queues
 from breakerd_httpx import guard
 from breakerd_requests import BreakerAdapter
 

@@ -7,7 +7,8 @@ import re
 import unittest
 from contextlib import suppress
 
-from breakerd import outcomes, wire
+from breakerd.base import wire
+from breakerd.outcome import outcomes
 
 from .stage import ROOT
 

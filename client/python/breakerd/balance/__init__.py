@@ -1,0 +1,1 @@
+"""The connections and addresses of HTTP clients with the option `balance`."""

@@ -1,0 +1,1 @@
+"""Keeps the last good results, for fallbacks."""

@@ -1,0 +1,79 @@
+"""Tracks the body of an aiohttp response. The application reads it directly, so its progress is polled.
+
+Such a body never counts as in flight.
+"""
+
+from __future__ import annotations
+
+import sys
+import weakref
+from typing import Any
+
+from ..outcome.causes import attribute
+from ..outcome.codes import type_names
+from ..outcome.results import ABANDONED
+from ..permit import Permit
+from .reading import Flow, Reading
+
+POLL = 0.1  # Seconds.
+
+
+def is_download(kind: type) -> bool:
+    """Whether the type is aiohttp's response."""
+    return "aiohttp.ClientResponse" in type_names(kind)
+
+
+def follow_download(response: Any, permit: Permit) -> Any:
+    """Ends the call when the body has arrived, has broken off, or is closed or dropped."""
+    permit._end_if_classified(response)
+    reading = Reading.of_status(permit, response.status, response.headers)
+    progress = Progress(response.content, permit, reading)
+    weakref.finalize(response, progress.end)
+    response.content.on_eof(progress.end)
+    return response
+
+
+class Progress:
+    """Notices a reader that waits in vain. With a `Reading`, it also ends the call."""
+
+    def __init__(self, content: Any, permit: Permit, reading: Reading | None = None) -> None:
+        self._content, self._permit, self._reading = content, permit, reading
+        self._flow = Flow()
+        self._flow.hear()
+        self._received = 0
+        self._is_stalled = False
+        self._timer: Any = None
+        self._poll()
+
+    def stop(self) -> int | None:
+        """Stops polling. Returns the microseconds since the last progress, if the body has stalled."""
+        if self._timer is not None:
+            self._timer.cancel()
+        return self._flow.waited_us() if self._is_stalled and not self._content.is_eof() else None
+
+    def end(self) -> None:
+        """Reports the state of the body. aiohttp sets a plain `ClientConnectionError` when the application closes it."""
+        error, stalled_us = self._content.exception(), self.stop()
+        if self._reading is None:
+            return
+        if error is not None and type(error) is not sys.modules["aiohttp"].ClientConnectionError:
+            self._reading.fail(error)
+        elif stalled_us is not None:
+            self._permit._end(ABANDONED, took_us=stalled_us)
+        else:
+            self._reading.end()
+
+    def _poll(self) -> None:
+        content, flow, loop = self._content, self._flow, sys.modules["asyncio"]._get_running_loop()
+        if content.is_eof() or content.exception() or self._permit._moment is None or loop is None:
+            self.end()
+            return
+        if content.total_bytes != self._received:
+            self._received, self._is_stalled = content.total_bytes, False
+            flow.hear()
+            flow.ask()
+        elif attribute(content, "_waiter") is not None:
+            self._is_stalled = not flow.is_flowing()
+        elif not self._is_stalled:
+            flow.ask()
+        self._timer = loop.call_later(POLL, self._poll)

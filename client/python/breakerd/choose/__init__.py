@@ -1,0 +1,1 @@
+"""Chooses among the instances of a service, by their weights."""

@@ -1,0 +1,143 @@
+"""One connection's exchange on instances: it reports their calls, and receives their weights."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Callable, Iterator
+from time import monotonic
+from typing import NamedTuple
+
+from ..base.wire import BATCH_MAX, CHOICE, decode_weights, pack
+from ..call.page import ALL_PPM, taken
+from ..outcome.outcomes import FAILURES
+from ..outcome.results import CANCELLED
+from ..permit import Call
+
+
+class Standing(NamedTuple):
+    """How an instance is treated."""
+
+    weight: float = 1.0  # Zero if its own breaker rejects all calls.
+    is_failing: bool = False  # Whether an ordered list leaves it.
+    is_guarded: bool = False  # Whether its calls are guarded under its own name.
+
+
+class Weights(NamedTuple):
+    """The standings of a service's instances. Those that are not listed are healthy."""
+
+    standings: dict[str, Standing]
+    guards_all: bool = False
+    slow_after: float = 0.0  # Seconds until a call is overdue. Zero means never.
+    spread: float = 0.0  # The share of calls that ignore all weights but zero.
+    is_local: bool = False  # Whether the process must judge the instances itself.
+    to_test: frozenset[str] = frozenset()  # The instances that no call has reached since their failures.
+
+
+class Subscription:
+    """Follows the weights of one service."""
+
+    def __init__(self, path: str, feed: WeightFeed) -> None:
+        self._path, self._feed = path, feed
+        self.weights: Weights | None = None
+        self.is_awaited = True
+        self.renewed_at = monotonic()
+        self.on_time: dict[object, tuple[float, str]] = {}  # The start and the instance of calls in flight, oldest first.
+        self._stated = self._longest = 0
+
+    def offer(self, instances: int) -> None:
+        """Notes the length of a list, and renews the subscription when that is due."""
+        self._longest = max(self._longest, instances)
+        if instances > self._stated or monotonic() - self.renewed_at >= RENEW_AFTER:
+            self._stated, self._longest, self.renewed_at = max(self._longest, instances), 0, monotonic()
+            self._feed.offers[self._path] = self._stated
+
+    def report(self, instance: str, call: Call | None, *, was_overdue: bool = False) -> None:
+        """Queues the end of a call, or with None that it has become overdue."""
+        if len(self._feed.unsent) < UNSENT_MAX:
+            self._feed.unsent.append((self._path, instance, was_overdue, call))
+
+    def report_overdue(self, now: float) -> None:
+        """Reports each overdue call once."""
+        weights = self.weights
+        if weights and weights.slow_after:
+            for key, (began, instance) in self.on_time.copy().items():
+                if now - began < weights.slow_after:
+                    break
+                if self.on_time.pop(key, None):
+                    self.report(instance, None)
+
+
+class WeightFeed:
+    """The subscriptions of a connection. All methods but `current` need the connection's lock."""
+
+    def __init__(self) -> None:
+        self.subscriptions: dict[str, Subscription] = {}
+        self.offers: dict[str, int] = {}
+        self.unsent: list[tuple[str, str, bool, Call | None]] = []
+        self._arriving: dict[str, Standing] = {}
+        self._reviewed_at = 0.0
+
+    def current(self, path: str) -> Subscription | None:
+        """Returns a service's subscription, unless the agent may soon end it."""
+        found = self.subscriptions.get(path)
+        return found if found and monotonic() - found.renewed_at < VALID_FOR else None
+
+    def subscribe(self, path: str, instances: int) -> None:
+        """Starts a new subscription."""
+        if path not in self.subscriptions and len(self.subscriptions) >= BALANCED_MAX:
+            del self.subscriptions[next(iter(self.subscriptions))]
+        self.subscriptions[path] = Subscription(path, self)
+        self.subscriptions[path].offer(instances)
+
+    def receive(self, frame: bytes) -> None:
+        """Takes weights from the agent."""
+        path, guards_all, slow_after_us, spread_ppm, instances, has_more = decode_weights(frame)
+        for name, weight_ppm, is_failing, is_guarded in instances:
+            self._arriving[name] = Standing(weight_ppm / ALL_PPM, bool(is_failing), bool(is_guarded))
+        if len(self._arriving) > STANDINGS_MAX:
+            raise ValueError(f"more than {STANDINGS_MAX} weights for one service")
+        if not has_more:
+            standings, self._arriving = self._arriving, {}
+            if subscription := self.subscriptions.get(path):
+                to_test = frozenset(name.removesuffix(TEST_SUFFIX) for name in standings if name.endswith(TEST_SUFFIX))
+                weights = Weights(standings, bool(guards_all), slow_after_us / 1e6, spread_ppm / ALL_PPM, to_test=to_test)
+                subscription.weights = weights
+                subscription.is_awaited = False
+
+    def frames(self, fields_of: Callable[[Call], tuple[object, ...]]) -> Iterator[bytes]:
+        """Yields what is unsent. Equal answers of an instance are merged, with their longest duration."""
+        self._review()
+        while self.offers:
+            yield CHOICE + pack("tnn", *self.offers.popitem(), 0)
+        durations: defaultdict[tuple[str, str, bool, Call | None, int], list[int]] = defaultdict(list)
+        failures = 0
+        for path, instance, was_overdue, call in taken(self.unsent):
+            # Nothing is merged across a failure or a lost attempt, because their order matters.
+            failures += call is not None and (call[0] in FAILURES or call[0] == CANCELLED)
+            untimed = call and (call[0], None, *call[2:])
+            durations[path, instance, was_overdue, untimed, failures].append((call and call[1]) or 0)
+        entries: defaultdict[str, list[bytes]] = defaultdict(list)
+        for (path, instance, was_overdue, call, _), took_us in durations.items():
+            end = pack("nNTn", *fields_of((call[0], max(took_us), *call[2:]))) if call else b""
+            entries[path].append(pack("tnnn", instance, len(took_us), was_overdue, bool(end)) + end)
+        for path, packed in entries.items():
+            for at in range(0, len(packed), BATCH_MAX):
+                batch = packed[at : at + BATCH_MAX]
+                yield CHOICE + pack("tnn", path, 0, len(batch)) + b"".join(batch)
+
+    def _review(self) -> None:
+        now = monotonic()
+        if now - self._reviewed_at < REVIEW_MIN:
+            return
+        self._reviewed_at = now
+        for path, subscription in tuple(self.subscriptions.items()):
+            subscription.report_overdue(now)
+            if now - subscription.renewed_at > PUSHED_FOR:
+                del self.subscriptions[path]
+
+
+TEST_SUFFIX = "\x1ftest"  # Of an entry that asks for a test of its instance.
+RENEW_AFTER, VALID_FOR, PUSHED_FOR = 5.0, 50.0, 60.0  # Seconds since a subscription was last renewed.
+REVIEW_MIN, REVIEW_MAX = 0.01, 0.04  # Seconds between searches for overdue calls.
+BALANCED_MAX = 4_096  # Services with instances.
+UNSENT_MAX, STANDINGS_MAX = 16_384, 200_000

@@ -1,0 +1,1 @@
+"""Classifies how a call has ended."""

@@ -1,0 +1,1 @@
+"""Retries and second attempts."""
