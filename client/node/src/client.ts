@@ -1,10 +1,10 @@
+import { Log, type Logger } from "./base/log";
+import { wireText } from "./base/protocol";
+import type { Agent } from "./call/permit";
 import type { BreakerEvent } from "./events";
-import { Link } from "./link";
+import { Link } from "./link/link";
 import type { LocalBreakerOptions } from "./local";
-import { Log, type Logger } from "./log";
-import type { Agent } from "./permit";
-import { checkPoolSize } from "./pool";
-import { wireText } from "./protocol";
+import { checkPoolSize } from "./pool/pool";
 import { Service } from "./service";
 import { checkedWait, type WaitOptions } from "./wait-option";
 

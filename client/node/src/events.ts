@@ -2,10 +2,10 @@
 
 import { inspect } from "node:util";
 
-import type { Log } from "./log";
-import { runDetached } from "./permit";
-import { SERVICES_MAX } from "./protocol";
-import type { RejectedError } from "./rejected";
+import type { Log } from "./base/log";
+import { SERVICES_MAX } from "./base/protocol";
+import { runDetached } from "./call/permit";
+import type { RejectedError } from "./outcome/rejected";
 
 /** The state of a breaker. It is `unknown` if neither an agent nor a local breaker decides. */
 export type State =

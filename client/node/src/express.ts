@@ -3,7 +3,11 @@
 import type { IncomingMessage, ServerResponse } from "node:http";
 import type { Socket } from "node:net";
 
-import { Flow } from "./flow";
+import { hasMethod, isObject } from "./base/shape";
+import { announceRejection, type Permit } from "./call/permit";
+import type { StreamWatch } from "./call/stream-watch";
+import { Flow } from "./http/flow";
+import { RouteRejections } from "./http/route-rejections";
 import {
   ABANDONED,
   acceptsStream,
@@ -14,13 +18,9 @@ import {
   isStream,
   type Outcome,
   outcomeOfStatus,
-} from "./outcome";
-import { announceRejection, type Permit } from "./permit";
-import { RejectedError } from "./rejected";
-import { RouteRejections } from "./route-rejections";
+} from "./outcome/outcome";
+import { RejectedError } from "./outcome/rejected";
 import type { Service } from "./service";
-import { hasMethod, isObject } from "./shape";
-import type { StreamWatch } from "./stream-watch";
 import { checkedWait, type WaitOptions } from "./wait-option";
 
 type Next = (error?: unknown) => void;

@@ -3,22 +3,22 @@
 import type { SecureContextOptions } from "node:tls";
 
 import { BalancingAdapter } from "./balance/adapter";
+import { hasMethod, property, text } from "./base/shape";
+import { Limit, waitForPermit } from "./call/limit";
+import { announceRejection, type Permit } from "./call/permit";
 import type { Client } from "./client";
-import { globalFetchFor, guessMistake } from "./deprecated";
-import { observeDownload } from "./download";
-import { attributeToCaller, outcomeOfTransfer } from "./errors";
-import { Hops } from "./hops";
-import { Limit, waitForPermit } from "./limit";
-import { acceptsStream, CALLERS_ACT, header, isStream, outcomeOfStatus, SUCCESS } from "./outcome";
-import { announceRejection, type Permit } from "./permit";
-import { RejectedError } from "./rejected";
+import { observeDownload } from "./http/download";
+import { Hops } from "./http/hops";
+import { copyIfRepeatable, RequestPlan, type Transmit } from "./http/repeatable";
+import { headerOf, type Input, requestIn, snapshot, urlOf, withOptions } from "./http/request";
+import { observeStream } from "./http/stream-body";
+import { Upload } from "./http/upload";
+import { globalFetchFor, guessMistake } from "./outcome/deprecated";
+import { attributeToCaller, outcomeOfTransfer } from "./outcome/errors";
+import { acceptsStream, CALLERS_ACT, header, isStream, outcomeOfStatus, SUCCESS } from "./outcome/outcome";
+import { RejectedError } from "./outcome/rejected";
 import { runRepeatable } from "./repeat/call";
-import { copyIfRepeatable, RequestPlan, type Transmit } from "./repeat/fetch";
-import { headerOf, type Input, requestIn, snapshot, urlOf, withOptions } from "./request";
 import { rememberJob } from "./retries";
-import { hasMethod, property, text } from "./shape";
-import { observeStream } from "./stream-body";
-import { Upload } from "./upload";
 import { checkedWait, isJob, type WaitOptions } from "./wait-option";
 
 /** The causes with which fetch fails because of its arguments. */

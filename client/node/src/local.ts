@@ -2,13 +2,13 @@
 
 import { performance } from "node:perf_hooks";
 
+import { SERVICES_MAX, unguardedTerms } from "./base/protocol";
+import { clearTimeout, setTimeout, TIMER_MAX_MS } from "./base/timers";
+import { Grant, type Ledger } from "./call/grant";
 import type { Events, State } from "./events";
-import { Grant, type Ledger } from "./grant";
-import { CANCELLED, type Outcome } from "./outcome";
-import { SERVICES_MAX, unguardedTerms } from "./protocol";
-import { RejectedError } from "./rejected";
-import type { Tally } from "./tally";
-import { clearTimeout, setTimeout, TIMER_MAX_MS } from "./timers";
+import type { Tally } from "./link/tally";
+import { CANCELLED, type Outcome } from "./outcome/outcome";
+import { RejectedError } from "./outcome/rejected";
 
 // An abandoned call is a timeout after twice the latest latency, within these bounds.
 const HANG_MIN_MS = 90;

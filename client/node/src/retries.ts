@@ -1,12 +1,12 @@
 // A predicate for a retry library.
 
-import { pause } from "./abort";
-import { outcomeOfError } from "./errors";
-import { isUnserved, type Outcome } from "./outcome";
-import { type Agent, enclosingPermit } from "./permit";
-import { isPlainFailure, Retry } from "./retry-loops";
-import { isObject, property } from "./shape";
-import { TIMER_MAX_MS } from "./timers";
+import { pause } from "./base/abort";
+import { isObject, property } from "./base/shape";
+import { TIMER_MAX_MS } from "./base/timers";
+import { type Agent, enclosingPermit } from "./call/permit";
+import { outcomeOfError } from "./outcome/errors";
+import { isUnserved, type Outcome } from "./outcome/outcome";
+import { isPlainFailure, Retry } from "./repeat/retry-loops";
 
 export interface RetryOptions {
   /** A longer `Retry-After` ends the retries. The default is 10000. */

@@ -3,7 +3,7 @@
 import type { EventEmitter } from "node:events";
 import type { IncomingMessage, ServerResponse } from "node:http";
 
-import { Scope } from "./scope";
+import { Scope } from "./pool/scope";
 
 const scopes = new WeakMap<IncomingMessage, Scope>();
 

@@ -2,14 +2,15 @@
 
 import { performance } from "node:perf_hooks";
 
-import { untilAborted } from "./abort";
+import { untilAborted } from "./base/abort";
+import { discardBody } from "./base/discard";
+import type { Answer, Key } from "./cache/fallback";
+import { InnerCalls } from "./call/inner";
+import { Limit, waitForPermit } from "./call/limit";
+import { type Agent, announceRejection, enclosingPermit, Permit, PlainCall } from "./call/permit";
 import { Choice } from "./choose/choice";
-import { discardBody } from "./discard";
-import { outcomeOfError, rejectionOf } from "./errors";
 import type { State } from "./events";
-import type { Answer, Key } from "./fallback";
-import { InnerCalls } from "./inner";
-import { Limit, waitForPermit } from "./limit";
+import { outcomeOfError, rejectionOf } from "./outcome/errors";
 import {
   ABORTED,
   CALLERS_ACT,
@@ -22,8 +23,7 @@ import {
   outcomeOfValue,
   SUCCESS,
   TIMEOUT,
-} from "./outcome";
-import { type Agent, announceRejection, enclosingPermit, Permit, PlainCall } from "./permit";
+} from "./outcome/outcome";
 import { type Result, runRepeatable } from "./repeat/call";
 import type { Contender } from "./repeat/contender";
 import { rememberOutcome, type RetryOptions, retryPredicate } from "./retries";

@@ -2,22 +2,22 @@
 
 import { performance } from "node:perf_hooks";
 
+import { Log } from "./base/log";
+import { checkName } from "./base/name";
+import { honouredTerms, type Terms, unguardedTerms } from "./base/protocol";
+import { NO_RULE, PolicyFallback } from "./cache/fallback";
+import { Grant, type Ledger } from "./call/grant";
+import { type Agent, isBelow } from "./call/permit";
 import { Balancer } from "./choose/balancer";
 import { FULL, GUARDED, REJECTING, type Weight } from "./choose/pick";
 import { Client } from "./client";
 import { Events, type State } from "./events";
-import { NO_RULE, PolicyFallback } from "./fallback";
-import { Grant, type Ledger } from "./grant";
-import { History } from "./history";
-import { Log } from "./log";
-import { checkName } from "./name";
-import type { Outcome } from "./outcome";
-import { type Agent, isBelow } from "./permit";
-import { honouredTerms, type Terms, unguardedTerms } from "./protocol";
-import { RejectedError } from "./rejected";
+import { History } from "./link/history";
+import type { Outcome } from "./outcome/outcome";
+import { RejectedError } from "./outcome/rejected";
+import type { Caller } from "./pool/worker";
 import type { Service } from "./service";
 import type { WaitOptions } from "./wait-option";
-import type { Caller } from "./worker";
 
 /** A client without an agent, whose breakers the test controls. Every change applies to the very next call. */
 export class FakeClient extends Client {

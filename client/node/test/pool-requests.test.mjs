@@ -6,7 +6,7 @@ import { setImmediate as nextTurn } from "node:timers/promises";
 
 import { withRequest } from "breakerd";
 
-import { Scope } from "../dist/scope.js";
+import { Scope } from "../dist/pool/scope.js";
 import { startAgent, until } from "./support.mjs";
 
 /** Starts a client that rejects no call to `pay` during a test. `running` has the functions that end its calls. */

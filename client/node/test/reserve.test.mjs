@@ -4,8 +4,8 @@ import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { test } from "node:test";
 
-import { Endpoint, Reserve } from "../dist/reserve.js";
-import { PooledName, ServicePool } from "../dist/service-pool.js";
+import { Endpoint, Reserve } from "../dist/pool/reserve.js";
+import { PooledName, ServicePool } from "../dist/pool/service-pool.js";
 
 const { cases } = JSON.parse(readFileSync(new URL("../../../tests/data/reserve_vectors.json", import.meta.url)));
 assert.ok(cases.length > 0);

@@ -8,7 +8,7 @@ import { setImmediate as nextTurn } from "node:timers/promises";
 import { guardFetch } from "breakerd";
 import pRetry from "p-retry";
 
-import { EarnedRetries } from "../dist/earned-retries.js";
+import { EarnedRetries } from "../dist/repeat/earned-retries.js";
 import { startAgent } from "./support.mjs";
 
 const { cases } = JSON.parse(readFileSync(new URL("../../../tests/data/retry_vectors.json", import.meta.url)));

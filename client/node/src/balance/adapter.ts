@@ -2,8 +2,8 @@
 
 import type { SecureContextOptions } from "node:tls";
 
-import type { Agent, Permit } from "../permit";
-import { isObject, property } from "../shape";
+import { isObject, property } from "../base/shape";
+import type { Agent, Permit } from "../call/permit";
 import { type Adapter, BalancedCall } from "./call";
 import { followRequests } from "./channels";
 import { OriginPool } from "./pool";

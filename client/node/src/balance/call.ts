@@ -3,9 +3,9 @@
 import { performance } from "node:perf_hooks";
 import type { SecureContextOptions } from "node:tls";
 
+import { type Agent, enclosingPermit, type Permit } from "../call/permit";
 import { Balancer } from "../choose/balancer";
-import { CANCELLED, isFailure, type Outcome, outcomeOfStatus } from "../outcome";
-import { type Agent, enclosingPermit, type Permit } from "../permit";
+import { CANCELLED, isFailure, type Outcome, outcomeOfStatus } from "../outcome/outcome";
 import { alternativesAmong, beginAt } from "./addresses";
 import type { HttpConnection } from "./connection";
 import type { Dialer, DialingCall } from "./dialer";

@@ -3,8 +3,8 @@
 import { subscribe } from "node:diagnostics_channel";
 import type { Socket } from "node:net";
 
-import { isFailure, outcomeOfStatus } from "../outcome";
-import { text } from "../shape";
+import { text } from "../base/shape";
+import { isFailure, outcomeOfStatus } from "../outcome/outcome";
 import { BalancedCall } from "./call";
 import { HttpConnection } from "./connection";
 

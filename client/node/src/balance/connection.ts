@@ -3,8 +3,8 @@
 import type { Socket } from "node:net";
 import { performance } from "node:perf_hooks";
 
-import type { Outcome } from "../outcome";
-import { property } from "../shape";
+import { property } from "../base/shape";
+import type { Outcome } from "../outcome/outcome";
 import type { Dialer } from "./dialer";
 import type { History, Upstream } from "./upstream";
 

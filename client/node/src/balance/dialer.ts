@@ -4,9 +4,9 @@ import dns from "node:dns";
 import { isIP } from "node:net";
 import { performance } from "node:perf_hooks";
 
+import { clearTimeout, setTimeout } from "../base/timers";
 import type { Balancer } from "../choose/balancer";
 import type { Instance } from "../choose/instances";
-import { clearTimeout, setTimeout } from "../timers";
 import { beginAt, pickAddress } from "./addresses";
 import { type Connected, Race, TIMED_OUT } from "./race";
 import type { Connector, Target } from "./undici";

@@ -2,7 +2,7 @@
 
 import { performance } from "node:perf_hooks";
 
-import { clearTimeout, setTimeout } from "../timers";
+import { clearTimeout, setTimeout } from "../base/timers";
 import { pickFurther } from "./addresses";
 import type { BalancedCall } from "./call";
 import { HttpConnection } from "./connection";

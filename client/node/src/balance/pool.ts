@@ -5,7 +5,7 @@ import { AsyncResource } from "node:async_hooks";
 import type { Socket } from "node:net";
 import { performance } from "node:perf_hooks";
 
-import { clearTimeout, setImmediate, setTimeout } from "../timers";
+import { clearTimeout, setImmediate, setTimeout } from "../base/timers";
 import { standingOf } from "./addresses";
 import type { BalancedCall } from "./call";
 import { HttpConnection } from "./connection";

@@ -3,10 +3,10 @@
 import type { Socket } from "node:net";
 import { performance } from "node:perf_hooks";
 
-import { outcomeOfTransfer } from "../errors";
-import { CONNECT, type Outcome } from "../outcome";
-import { text } from "../shape";
-import { clearTimeout, setTimeout } from "../timers";
+import { text } from "../base/shape";
+import { clearTimeout, setTimeout } from "../base/timers";
+import { outcomeOfTransfer } from "../outcome/errors";
+import { CONNECT, type Outcome } from "../outcome/outcome";
 import type { OnConnect } from "./undici";
 import type { Upstream } from "./upstream";
 

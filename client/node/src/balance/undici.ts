@@ -10,7 +10,7 @@ import type { EventEmitter } from "node:events";
 import type { Socket } from "node:net";
 import { isDeepStrictEqual } from "node:util";
 
-import { isObject, property } from "../shape";
+import { isObject, property } from "../base/shape";
 
 export interface DispatchOptions {
   readonly origin: string | URL;

@@ -1,8 +1,8 @@
 // What a client knows about the connections to one origin: which are bad, and how many may be retired.
 // tests/data/retirement.json has the cases of this rule.
 
-import { isFailure, type Outcome } from "../outcome";
-import type { Agent } from "../permit";
+import type { Agent } from "../call/permit";
+import { isFailure, type Outcome } from "../outcome/outcome";
 
 /** Enough to leave a sick instance at once with a typical pool, and few more handshakes for a service that is down. */
 const TOKENS_MAX = 10;

@@ -1,7 +1,7 @@
 // What the choices of one service share.
 
-import type { History } from "../history";
-import type { Fields } from "../protocol";
+import type { Fields } from "../base/protocol";
+import type { History } from "../link/history";
 import { type ChoiceChannel, WeightFeed } from "./feed";
 import { type Instance, InstanceTable } from "./instances";
 import { LastFailure } from "./last-failure";

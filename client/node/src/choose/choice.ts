@@ -2,8 +2,8 @@
 
 import { performance } from "node:perf_hooks";
 
-import { isFailure, type Outcome } from "../outcome";
-import { RejectedError, type Rejection } from "../rejected";
+import { isFailure, type Outcome } from "../outcome/outcome";
+import { RejectedError, type Rejection } from "../outcome/rejected";
 import type { Balancer } from "./balancer";
 import type { Instance } from "./instances";
 import { followCaller } from "./last-failure";

@@ -2,7 +2,7 @@
 
 import { performance } from "node:perf_hooks";
 
-import { ALL_CALLS, type Fields, parseMs } from "../protocol";
+import { ALL_CALLS, type Fields, parseMs } from "../base/protocol";
 import type { Weight } from "./pick";
 
 const RENEWAL_MS = 5000;

@@ -1,6 +1,6 @@
 // What this process knows about the instances of one service.
 
-import { isValidName } from "../name";
+import { isValidName } from "../base/name";
 import { isAbridged, nameOf } from "./instance-name";
 
 export const INSTANCES_MAX = 10_000;

@@ -2,9 +2,9 @@
 
 import { performance } from "node:perf_hooks";
 
-import { CANCELLED, type Outcome, SUCCESS, withStatusKind } from "../outcome";
-import { outcomeFields } from "../protocol";
-import { setTimeout } from "../timers";
+import { outcomeFields } from "../base/protocol";
+import { setTimeout } from "../base/timers";
+import { CANCELLED, type Outcome, SUCCESS, withStatusKind } from "../outcome/outcome";
 import type { ChoiceChannel, WeightFeed } from "./feed";
 import { type Instance, INSTANCES_MAX } from "./instances";
 

@@ -2,9 +2,9 @@
 
 import { performance } from "node:perf_hooks";
 
-import { CANCELLED, type Outcome } from "../outcome";
-import { type Agent, Permit } from "../permit";
-import { RejectedError } from "../rejected";
+import { type Agent, Permit } from "../call/permit";
+import { CANCELLED, type Outcome } from "../outcome/outcome";
+import { RejectedError } from "../outcome/rejected";
 import { Choice } from "./choice";
 import { type CallersFailures, followCaller } from "./last-failure";
 

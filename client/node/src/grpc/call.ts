@@ -11,13 +11,13 @@ import {
   type StatusObject,
 } from "@grpc/grpc-js";
 
+import { setImmediate } from "../base/timers";
+import { type Agent, announceRejection, type Permit } from "../call/permit";
 import { Route } from "../choose/route";
-import { attributeToCaller } from "../errors";
-import { CALLERS_ACT, CANCELLED } from "../outcome";
-import { type Agent, announceRejection, type Permit } from "../permit";
-import { RejectedError } from "../rejected";
+import { attributeToCaller } from "../outcome/errors";
+import { CALLERS_ACT, CANCELLED } from "../outcome/outcome";
+import { RejectedError } from "../outcome/rejected";
 import type { Service } from "../service";
-import { setImmediate } from "../timers";
 import { type Call, deadlineOf, HeldCall, type MessageContext } from "./held";
 import { withRoute } from "./policy";
 import { INVALID_MESSAGE, localStatus, outcomeOf, rejectedStatus, unstartedStatus } from "./status";

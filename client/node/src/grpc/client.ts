@@ -2,8 +2,8 @@
 
 import { InterceptingCall, type Interceptor } from "@grpc/grpc-js";
 
+import { hasMethod } from "../base/shape";
 import type { Client } from "../client";
-import { hasMethod } from "../shape";
 import { checkedWait, type WaitOptions } from "../wait-option";
 import { GuardedCall } from "./call";
 import { serviceOf } from "./method";

@@ -4,7 +4,7 @@ import type { EventEmitter } from "node:events";
 
 import { type InterceptorOptions, type NextCall, propagate, status as Code } from "@grpc/grpc-js";
 
-import { clearTimeout, setImmediate, setTimeout, TIMER_MAX_MS } from "../timers";
+import { clearTimeout, setImmediate, setTimeout, TIMER_MAX_MS } from "../base/timers";
 
 export type Call = ReturnType<NextCall>;
 export type MessageContext = Parameters<Call["sendMessageWithContext"]>[0];

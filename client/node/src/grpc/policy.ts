@@ -3,8 +3,8 @@
 
 import { connectivityState, experimental, type Metadata, type MetadataOptions } from "@grpc/grpc-js";
 
+import { clearTimeout, setImmediate, setTimeout } from "../base/timers";
 import type { ReadyInstances, Route } from "../choose/route";
-import { clearTimeout, setImmediate, setTimeout } from "../timers";
 import { outcomeOf } from "./status";
 
 type Helper = experimental.ChannelControlHelper;

@@ -2,9 +2,9 @@
 
 import { ServerInterceptingCall, type ServerInterceptor } from "@grpc/grpc-js";
 
+import { hasMethod } from "../base/shape";
 import type { Client } from "../client";
-import { Scope } from "../scope";
-import { hasMethod } from "../shape";
+import { Scope } from "../pool/scope";
 import { serviceOf } from "./method";
 
 /** Any server may have these services, so they identify none. */

@@ -2,10 +2,10 @@
 
 import { Metadata, status as Code, type StatusObject } from "@grpc/grpc-js";
 
-import { attributeToCaller, outcomeOfGrpc } from "../errors";
-import { CALLERS_ACT, type Outcome } from "../outcome";
-import type { RejectedError } from "../rejected";
-import { text } from "../shape";
+import { text } from "../base/shape";
+import { attributeToCaller, outcomeOfGrpc } from "../outcome/errors";
+import { CALLERS_ACT, type Outcome } from "../outcome/outcome";
+import type { RejectedError } from "../outcome/rejected";
 
 /** gRPC gives these the codes of a server's failures, and marks them only by their texts. */
 const INVALID_MESSAGES =

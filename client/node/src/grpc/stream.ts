@@ -2,10 +2,10 @@
 
 import { performance } from "node:perf_hooks";
 
+import { clearTimeout, setTimeout } from "../base/timers";
+import type { Permit } from "../call/permit";
 import type { Route } from "../choose/route";
-import { CANCELLED, type Outcome } from "../outcome";
-import type { Permit } from "../permit";
-import { clearTimeout, setTimeout } from "../timers";
+import { CANCELLED, type Outcome } from "../outcome/outcome";
 
 /** How long a stream stays open after its headers before it counts as a success. */
 const ESTABLISHED_MS = 1000;

@@ -2,17 +2,17 @@
 
 import { performance } from "node:perf_hooks";
 
-import { offAbort, onAbort } from "../abort";
+import { offAbort, onAbort } from "../base/abort";
+import { discard } from "../base/discard";
+import { clearTimeout, setImmediate, setTimeout, TIMER_MAX_MS } from "../base/timers";
+import { waitForPermit } from "../call/limit";
+import { type Agent, enclosingPermit, Permit } from "../call/permit";
 import type { Choice } from "../choose/choice";
-import { discard } from "../discard";
-import type { History } from "../history";
-import { waitForPermit } from "../limit";
-import { CANCELLED, isFailure, isUnserved, type Outcome } from "../outcome";
-import { type Agent, enclosingPermit, Permit } from "../permit";
-import { isPlainFailure } from "../retry-loops";
-import { clearTimeout, setImmediate, setTimeout, TIMER_MAX_MS } from "../timers";
+import type { History } from "../link/history";
+import { CANCELLED, isFailure, isUnserved, type Outcome } from "../outcome/outcome";
 import { Contender } from "./contender";
 import { Lateness } from "./lateness";
+import { isPlainFailure } from "./retry-loops";
 
 export type Cause = "failed" | "late";
 

@@ -4,10 +4,10 @@
 
 import { setMaxListeners } from "node:events";
 
-import { asksForPause, attributeToCaller } from "../errors";
-import { follow } from "../follow";
-import { CALLERS_ACT, type Outcome } from "../outcome";
-import { isBelow, type Permit } from "../permit";
+import { follow } from "../base/follow";
+import { isBelow, type Permit } from "../call/permit";
+import { asksForPause, attributeToCaller } from "../outcome/errors";
+import { CALLERS_ACT, type Outcome } from "../outcome/outcome";
 
 export class Contender {
   /** The caller gets the result of the `chosen` one. A `lost` one was cancelled, and a `dropped` one had ended. */

@@ -1,9 +1,9 @@
 // Gets the permit of a second attempt. It never queues, and nothing counts its refusal.
 
-import type { Grant } from "../grant";
-import type { Tally } from "../tally";
-import { type Decider, Refusal, type Verdict, verdictOf } from "../wait-attempt";
-import { type Caller, Worker } from "../worker";
+import { type Decider, Refusal, type Verdict, verdictOf } from "../call/attempt";
+import type { Grant } from "../call/grant";
+import type { Tally } from "../link/tally";
+import { type Caller, Worker } from "../pool/worker";
 
 /** The agent does not count the refusal of a call that states a wait. */
 const STATED_WAIT_MS = 0.001;
