@@ -8,6 +8,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	poolrules "example.com/breakerd/internal/pool"
 )
 
 const (
@@ -348,7 +350,7 @@ func (l *link) receive(line fields) {
 		if t != nil {
 			l.pool.change(func() {
 				t.use.mode, t.use.maxConcurrent = line.text(2), line.number(3)
-				t.use.service.reserve.adopt(learned{line.number(4), line.duration(5), line.number(6)})
+				t.use.service.reserve.Adopt(poolrules.Learned{Samples: line.number(4), Latency: line.duration(5), ShortagePPM: line.number(6)})
 			})
 		}
 	case "heartbeat":

@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	poolrules "example.com/breakerd/internal/pool"
 	"example.com/breakerd/internal/scope"
 )
 
@@ -50,8 +51,8 @@ type poolUse struct {
 	isSteady atomic.Bool
 
 	scopes           scope.Level
-	endpoint         endpoint
-	pooled           pooledName
+	endpoint         poolrules.Endpoint
+	pooled           poolrules.PooledName
 	hasAnswered      bool
 	undecided        int64 // The held workers whose calls wait for the breaker's decision, outside of a kept slot.
 	idleSlots        int64 // The slots that guards keep, without a held worker of this name in them.
@@ -118,10 +119,10 @@ func (p *pool) change(change func()) {
 
 // serve decides the waiting calls. The names take turns, and the calls of each keep their order.
 func (p *pool) serve() {
-	var due admission
+	var due poolrules.Admission
 	for turn := p.queued.Front(); turn != nil; {
 		u, next := turn.Value.(*poolUse), turn.Next()
-		if verdict := u.serveFirst(); verdict != allowCall && verdict != rejectCall {
+		if verdict := u.serveFirst(); verdict != poolrules.AllowCall && verdict != poolrules.RejectCall {
 			due = min(cmp.Or(due, verdict), verdict)
 		} else if u.queue.Len() > 0 {
 			p.queued.MoveToBack(turn)
@@ -164,12 +165,12 @@ func (u *poolUse) releasePlain(request *scope.Call) {
 
 // admit decides a call without a wait. queued is 1 if the reserve already holds it, and otherwise 0. It needs the mutex,
 // as do the methods below.
-func (u *poolUse) admit(request *scope.Call, queued int64) admission {
+func (u *poolUse) admit(request *scope.Call, queued int64) poolrules.Admission {
 	if u.isAmple(u.pool.total.Load()) {
-		return allowCall
+		return poolrules.AllowCall
 	}
 	others := u.usage(request, queued)
-	others.total += u.pool.permitWaiters.Load()
+	others.Total += u.pool.permitWaiters.Load()
 	return u.applyRule(others, false)
 }
 
@@ -180,42 +181,42 @@ func (u *poolUse) admitAttempt(request *scope.Call, queued int64) bool {
 		return true
 	}
 	others := u.usage(request, 0)
-	others.waiting += u.pool.permitWaiters.Load() - queued
-	others.ownWaiting += u.service.permitWaiters - queued
-	return u.applyRule(others, queued > 0) == allowCall
+	others.Waiting += u.pool.permitWaiters.Load() - queued
+	others.OwnWaiting += u.service.permitWaiters - queued
+	return u.applyRule(others, queued > 0) == poolrules.AllowCall
 }
 
 // applyRule follows the name's mode.
-func (u *poolUse) applyRule(others usage, isRepeated bool) admission {
+func (u *poolUse) applyRule(others poolrules.Usage, isRepeated bool) poolrules.Admission {
 	r, at := &u.service.reserve, now()
-	if !u.pool.hasOlderAgent && r.awaitsAgent(at, others) {
-		return admission(r.agentDue)
+	if !u.pool.hasOlderAgent && r.AwaitsAgent(at, others) {
+		return poolrules.Admission(r.AgentDue)
 	}
 	mode := cmp.Or(u.mode, u.pool.defaultMode)
-	if u.mode == "" && u.service.connections.size > 0 && !u.pool.hasOlderAgent {
+	if u.mode == "" && u.service.connections.Size > 0 && !u.pool.hasOlderAgent {
 		mode = "enforce"
 	}
 	if mode != "enforce" && mode != "shadow" {
-		return allowCall
+		return poolrules.AllowCall
 	}
-	verdict := u.service.connections.admit(&u.pooled, at, heldConnections{u.service.held(), u.held.Load()}, others, r)
-	if verdict == allowCall {
-		verdict = r.admit(&u.endpoint, at, others)
+	verdict := u.service.connections.Admit(&u.pooled, at, poolrules.HeldConnections{Own: u.service.held(), Endpoint: u.held.Load()}, others, r)
+	if verdict == poolrules.AllowCall {
+		verdict = r.Admit(&u.endpoint, at, others)
 	}
 	u.publish()
 	if mode == "enforce" {
 		return verdict
 	}
-	if verdict == rejectCall && !isRepeated {
+	if verdict == poolrules.RejectCall && !isRepeated {
 		u.report.wouldReject++
 	}
-	return allowCall
+	return poolrules.AllowCall
 }
 
-func (u *poolUse) serveFirst() admission {
+func (u *poolUse) serveFirst() poolrules.Admission {
 	request := u.queue.Front().Value.(*waiter).worker.request
 	verdict := u.decide(u.queue.Front())
-	if verdict == allowCall {
+	if verdict == poolrules.AllowCall {
 		u.serveRequest(request)
 	}
 	return verdict
@@ -229,7 +230,7 @@ func (u *poolUse) serveRequest(request *scope.Call) {
 	for place, left := u.queue.Front(), request.Others(&u.scopes).Own.Waiting; left > 0; {
 		next := place.Next()
 		if request.SharesScope(place.Value.(*waiter).worker.request) {
-			if left--; u.decide(place) != allowCall {
+			if left--; u.decide(place) != poolrules.AllowCall {
 				return
 			}
 		}
@@ -238,10 +239,10 @@ func (u *poolUse) serveRequest(request *scope.Call) {
 }
 
 // decide removes a waiting call from the queue, unless it has to wait on.
-func (u *poolUse) decide(place *list.Element) admission {
+func (u *poolUse) decide(place *list.Element) poolrules.Admission {
 	verdict := u.admit(place.Value.(*waiter).worker.request, 1)
-	if verdict == allowCall || verdict == rejectCall {
-		u.dequeue(place, verdict == allowCall)
+	if verdict == poolrules.AllowCall || verdict == poolrules.RejectCall {
+		u.dequeue(place, verdict == poolrules.AllowCall)
 	}
 	return verdict
 }
@@ -271,16 +272,16 @@ func (u *poolUse) dequeue(place *list.Element, isAllowed bool) {
 func (u *poolUse) recordEnd(request *scope.Call, call ended) {
 	isAnswer := call.Result == Success || call.Result == Ignored
 	s, at := u.service, now()
-	s.reserve.recordEnd(&u.endpoint, at, u.usage(request, 0), isAnswer, call.took)
+	s.reserve.RecordEnd(&u.endpoint, at, u.usage(request, 0), isAnswer, call.took)
 	if isAnswer {
 		u.hasAnswered = true
-		s.connections.recordAnswer(&u.pooled, at, call.took, &s.reserve)
+		s.connections.RecordAnswer(&u.pooled, at, call.took, &s.reserve)
 	}
 	u.publish()
 }
 
 // publish updates what isAmple reads.
 func (u *poolUse) publish() {
-	u.isSteady.Store(u.hasAnswered && u.endpoint.shortage == nil)
-	u.service.isTight.Store(u.service.reserve.shortage != nil || u.service.connections.size > 0)
+	u.isSteady.Store(u.hasAnswered && u.endpoint.Shortage == nil)
+	u.service.isTight.Store(u.service.reserve.Shortage != nil || u.service.connections.Size > 0)
 }

@@ -47,11 +47,11 @@ func (l *link) drainReports(batch []byte) []byte {
 	for _, t := range p.listed {
 		r := &t.use.report
 		if r.isListed = false; l.revision.Load() >= poolRevision {
-			known := t.use.service.reserve.learned()
+			known := t.use.service.reserve.Learned()
 			batch = fmt.Appendf(batch, "pool\t%s\t%d\t%s\t0\t0\t%d\t%d\t%d\t%d\t%d\t%d", t.name, p.workers, p.source,
 				t.use.reportedHeld(), min(r.rejected, math.MaxUint32), min(r.wouldReject, math.MaxUint32),
-				known.samples, known.latency.Microseconds(), known.shortagePPM)
-			if size := t.use.service.connections.size; size > 0 {
+				known.Samples, known.Latency.Microseconds(), known.ShortagePPM)
+			if size := t.use.service.connections.Size; size > 0 {
 				batch = fmt.Appendf(batch, "\t0\t%d", size)
 			}
 			batch = append(batch, '\n')

@@ -4,6 +4,7 @@ import (
 	"strings"
 	"sync/atomic"
 
+	poolrules "example.com/breakerd/internal/pool"
 	"example.com/breakerd/internal/scope"
 )
 
@@ -24,8 +25,8 @@ type serviceUse struct {
 	names         int
 	waiting       int64
 	permitWaiters int64
-	reserve       reserve
-	connections   servicePool
+	reserve       poolrules.Reserve
+	connections   poolrules.ServicePool
 }
 
 type counter struct {
@@ -61,7 +62,7 @@ func (p *pool) setConnections(name string, size int64) (hasRoom bool) {
 	p.change(func() {
 		if hasRoom = len(p.services) < 2*servicesMax; hasRoom {
 			s := p.serviceOf(name)
-			s.connections.size = size
+			s.connections.Size = size
 			s.isTight.Store(true)
 		}
 	})
@@ -97,7 +98,7 @@ func (p *pool) removeName(name string) {
 	p.mutex.Lock()
 	defer p.mutex.Unlock()
 	service, _, _ := strings.Cut(name, "/")
-	if p.services[service].names--; p.services[service].names == 0 && p.services[service].connections.size == 0 {
+	if p.services[service].names--; p.services[service].names == 0 && p.services[service].connections.Size == 0 {
 		delete(p.services, service)
 	}
 }

@@ -9,6 +9,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	poolrules "example.com/breakerd/internal/pool"
 )
 
 // testPool has four workers, of which one service gets three.
@@ -27,7 +29,7 @@ func newTestPool(t *testing.T) testPool {
 }
 
 func (p testPool) add(name string) {
-	p.tally(name).use.service.reserve = reserve{samples: samplesMax}
+	p.tally(name).use.service.reserve = poolrules.Reserve{Samples: poolrules.SamplesMax}
 	p.receive(strings.Split(strings.ReplaceAll(closedLine, "pay", name), "\t"))
 }
 
@@ -122,7 +124,7 @@ func TestCallsWithoutWaitAreSentAfterClose(t *testing.T) {
 			p.open, p.stop = context.WithCancel(ctx)
 			p.endWaits, p.pool.workers = p.stop, sizes.workers
 			p.pool.setConnections("pay", sizes.connections)
-			p.pool.services["pay"].reserve.usual = time.Hour
+			p.pool.services["pay"].reserve.Usual = time.Hour
 			if sizes.connections > 0 { // A service's own pool is shared only once another name has answered.
 				p.hold(ctx, "pay/a", 1).report(Outcome{Result: Success})
 			}
@@ -142,7 +144,7 @@ func TestCallsWithoutWaitAreSentAfterClose(t *testing.T) {
 
 func TestWaitingCallsLeaveTakeTurnsAndFanOut(t *testing.T) {
 	p, ctx := newTestPool(t), context.Background()
-	p.pool.workers, p.pool.services["pay"].reserve.usual = 16, time.Hour
+	p.pool.workers, p.pool.services["pay"].reserve.Usual = 16, time.Hour
 	one, other := p.hold(ctx, "pay/a", 6), p.hold(ctx, "pay/b", 6)
 	leaving, leave := context.WithCancel(ctx)
 	left, first, third, second := p.wait(leaving, "pay/a"), p.wait(ctx, "pay/a"), p.wait(ctx, "pay/a"), p.wait(ctx, "pay/b")
@@ -165,19 +167,20 @@ func TestWaitingCallsLeaveTakeTurnsAndFanOut(t *testing.T) {
 }
 
 func TestNewProcessAdoptsTheFirstLimits(t *testing.T) {
-	for line, want := range map[string]learned{
-		"limits pay/b off 0 50 2000 7": {50, 2 * time.Millisecond, 7}, "limits pay/b off 0": {}, "heartbeat 1": {99, 0, 0},
+	for line, want := range map[string]poolrules.Learned{
+		"limits pay/b off 0 50 2000 7": {Samples: 50, Latency: 2 * time.Millisecond, ShortagePPM: 7},
+		"limits pay/b off 0":           {}, "heartbeat 1": {Samples: 99},
 	} {
 		p, ctx := newTestPool(t), context.Background()
 		r := &p.pool.services["pay"].reserve
-		*r, p.tally("pay").use.mode = reserve{agentDue: now() + time.Hour}, "off"
+		*r, p.tally("pay").use.mode = poolrules.Reserve{AgentDue: now() + time.Hour}, "off"
 		p.hold(ctx, "pay", 3)
 		p.wait(ctx, "pay")
 		p.expectUse(3, 1)
 		p.receive(strings.Fields(line))
 		p.expectUse(4, 0)
-		if p.receive(strings.Fields("limits pay off 0 99")); r.learned() != want {
-			t.Error(line, "gives", r.learned())
+		if p.receive(strings.Fields("limits pay off 0 99")); r.Learned() != want {
+			t.Error(line, "gives", r.Learned())
 		}
 	}
 }

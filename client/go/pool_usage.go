@@ -2,7 +2,11 @@ package breakerd
 
 // Turns a pool's counts of calls into counts of requests, as client/src/reserve/scopes.rs does.
 
-import "example.com/breakerd/internal/scope"
+import (
+	"example.com/breakerd/internal/scope"
+
+	poolrules "example.com/breakerd/internal/pool"
+)
 
 // heldWorkers returns how many requests have a call in flight.
 func (p *pool) heldWorkers() int64 {
@@ -11,7 +15,7 @@ func (p *pool) heldWorkers() int64 {
 
 // reportedHeld returns the workers that a name holds, or its connections if they fill its share of its service's pool.
 func (u *poolUse) reportedHeld() int64 {
-	if u.pooled.waitsSince != 0 {
+	if u.pooled.WaitsSince != 0 {
 		return u.held.Load()
 	}
 	return max(u.held.Load()-u.scopes.Surplus(), 0)
@@ -39,7 +43,7 @@ func (u *poolUse) joinPlain(request *scope.Call) {
 }
 
 // usage leaves out the request of a call. queued is 1 if the reserve holds that call. It needs the mutex.
-func (u *poolUse) usage(request *scope.Call, queued int64) usage {
+func (u *poolUse) usage(request *scope.Call, queued int64) poolrules.Usage {
 	p, s := u.pool, u.service
 	inPool, inService, inName := request.Others(&p.scopes), request.Others(&s.scopes), request.Others(&u.scopes)
 	if request != nil {
@@ -47,18 +51,18 @@ func (u *poolUse) usage(request *scope.Call, queued int64) usage {
 	}
 	// Plain calls may begin or end between these readings.
 	own := max(s.held()-inService.Excess.InFlight, 0)
-	return usage{
-		workers:       p.workers,
-		total:         max(p.total.Load()-inPool.Excess.InFlight, 0),
-		own:           own,
-		endpoint:      max(u.held.Load()-inName.Excess.InFlight, 0),
-		waiting:       p.waiting.Load() - queued - inPool.Excess.Waiting,
-		ownWaiting:    s.waiting - queued - inService.Excess.Waiting,
-		scoped:        min(inService.Holding, own),
-		scopedWaiting: inService.Waiting,
-		parallel:      inName.Parallel,
-		isScoped:      request != nil,
-		hasCall:       inName.Own.InFlight > 0,
-		hasPool:       s.connections.size > 0,
+	return poolrules.Usage{
+		Workers:       p.workers,
+		Total:         max(p.total.Load()-inPool.Excess.InFlight, 0),
+		Own:           own,
+		Endpoint:      max(u.held.Load()-inName.Excess.InFlight, 0),
+		Waiting:       p.waiting.Load() - queued - inPool.Excess.Waiting,
+		OwnWaiting:    s.waiting - queued - inService.Excess.Waiting,
+		Scoped:        min(inService.Holding, own),
+		ScopedWaiting: inService.Waiting,
+		Parallel:      inName.Parallel,
+		IsScoped:      request != nil,
+		HasCall:       inName.Own.InFlight > 0,
+		HasPool:       s.connections.Size > 0,
 	}
 }

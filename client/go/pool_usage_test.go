@@ -6,12 +6,14 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	poolrules "example.com/breakerd/internal/pool"
 )
 
 // newPatientPool rejects no call to "pay" during a test.
 func newPatientPool(t *testing.T, workers int64) testPool {
 	p := newTestPool(t)
-	p.pool.workers, p.pool.services["pay"].reserve.usual = workers, time.Hour
+	p.pool.workers, p.pool.services["pay"].reserve.Usual = workers, time.Hour
 	return p
 }
 
@@ -20,12 +22,12 @@ func newRequest() context.Context {
 }
 
 // expectSeen checks the use that a new call without a scope sees.
-func (p testPool) expectSeen(name string, want usage) {
+func (p testPool) expectSeen(name string, want poolrules.Usage) {
 	p.Helper()
 	u := &p.tally(name).use
 	p.pool.mutex.Lock()
 	defer p.pool.mutex.Unlock()
-	if want.workers = p.pool.workers; u.usage(nil, 0) != want {
+	if want.Workers = p.pool.workers; u.usage(nil, 0) != want {
 		p.Fatalf("%s sees %+v, want %+v", name, u.usage(nil, 0), want)
 	}
 }
@@ -43,7 +45,7 @@ func TestParallelCallsHoldOneWorkerAlsoInAnAmplePool(t *testing.T) {
 			calls = append(calls, p.hold(request, "pay", 1))
 		}
 	}
-	p.expectSeen("pay", usage{total: 12, own: 12, endpoint: 12, scoped: 12, parallel: 34})
+	p.expectSeen("pay", poolrules.Usage{Total: 12, Own: 12, Endpoint: 12, Scoped: 12, Parallel: 34})
 	if reason := p.tally("pay").poolRejection().Reason; !strings.Contains(reason, "12 of 16 workers") {
 		t.Error(reason)
 	}
@@ -51,7 +53,7 @@ func TestParallelCallsHoldOneWorkerAlsoInAnAmplePool(t *testing.T) {
 	for _, call := range calls {
 		call.report(Outcome{Result: Success})
 	}
-	p.expectSeen("pay", usage{})
+	p.expectSeen("pay", poolrules.Usage{})
 }
 
 func TestAllowedRequestDoesNotWaitBehindOthers(t *testing.T) {
@@ -59,14 +61,14 @@ func TestAllowedRequestDoesNotWaitBehindOthers(t *testing.T) {
 	last := p.hold(context.Background(), "pay", 12)
 	leaving, leave := context.WithCancel(newRequest())
 	first, other, second := p.wait(request, "pay"), p.wait(leaving, "pay"), p.wait(request, "pay")
-	p.expectSeen("pay", usage{total: 12, own: 12, endpoint: 12, waiting: 2, ownWaiting: 2, scopedWaiting: 2})
+	p.expectSeen("pay", poolrules.Usage{Total: 12, Own: 12, Endpoint: 12, Waiting: 2, OwnWaiting: 2, ScopedWaiting: 2})
 	last.report(Outcome{Result: Cancelled})
 	p.expectUse(13, 1)
 	p.hold(request, "pay", 1)
 	if leave(); <-first != nil || <-second != nil || <-other != context.Canceled {
 		t.Error("only the cancelled call must fail")
 	}
-	p.expectSeen("pay", usage{total: 12, own: 12, endpoint: 12, scoped: 1, parallel: 2})
+	p.expectSeen("pay", poolrules.Usage{Total: 12, Own: 12, Endpoint: 12, Scoped: 1, Parallel: 2})
 }
 
 func TestRequestDoesNotWaitBehindBackgroundCalls(t *testing.T) {
@@ -93,9 +95,9 @@ func TestNestedRestingAndLateCallsKeepTheirRequestExact(t *testing.T) {
 	if end(); err != nil {
 		t.Fatal(err)
 	}
-	p.expectSeen("pay/b", usage{total: 1, own: 1, endpoint: 1, scoped: 1, parallel: 2})
+	p.expectSeen("pay/b", poolrules.Usage{Total: 1, Own: 1, Endpoint: 1, Scoped: 1, Parallel: 2})
 	stream.responded()
-	p.expectSeen("pay/b", usage{total: 1, own: 1, endpoint: 1, scoped: 1, parallel: 1})
+	p.expectSeen("pay/b", poolrules.Usage{Total: 1, Own: 1, Endpoint: 1, Scoped: 1, Parallel: 1})
 	stream.setWaiting(true)
 	for _, call := range []*permitState{outer, patient, inner, between, stream} {
 		if held := p.pool.heldWorkers(); held != 1 {
@@ -104,7 +106,7 @@ func TestNestedRestingAndLateCallsKeepTheirRequestExact(t *testing.T) {
 		call.report(Outcome{Result: Failure})
 	}
 	for _, name := range []string{"pay/a", "pay/b", "page"} {
-		p.expectSeen(name, usage{})
+		p.expectSeen(name, poolrules.Usage{})
 	}
 }
 
@@ -126,7 +128,7 @@ func TestConcurrentRequestsLeaveNoCounts(t *testing.T) {
 	}
 	callers.Wait()
 	for _, name := range names {
-		p.expectSeen(name, usage{})
+		p.expectSeen(name, poolrules.Usage{})
 	}
 }
 
@@ -137,7 +139,7 @@ func TestServicePoolCountsEachCallOfARequest(t *testing.T) {
 	last := p.hold(request, "pay/a", 7)
 	result := p.wait(request, "pay/a")
 	p.expectUse(7, 1)
-	p.expectSeen("pay/a", usage{total: 1, own: 1, endpoint: 1, scoped: 1, parallel: 6, hasPool: true})
+	p.expectSeen("pay/a", poolrules.Usage{Total: 1, Own: 1, Endpoint: 1, Scoped: 1, Parallel: 6, HasPool: true})
 	p.hold(newRequest(), "pay/b", 1).report(Outcome{Result: Success})
 	if batch, _ := p.nextBatch(); !strings.Contains(string(batch), "pool\tpay/a\t8\toption\t0\t0\t7\t") {
 		t.Errorf("sent %q", batch)

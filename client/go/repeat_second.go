@@ -149,5 +149,5 @@ func (u *poolUse) isUncontended() bool {
 	u.pool.mutex.Lock()
 	defer u.pool.mutex.Unlock()
 	s := u.service
-	return s.waiting+s.permitWaiters == 0 && (s.connections.size == 0 || max(s.held(), u.held.Load()) < s.connections.size)
+	return s.waiting+s.permitWaiters == 0 && (s.connections.Size == 0 || max(s.held(), u.held.Load()) < s.connections.Size)
 }

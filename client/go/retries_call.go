@@ -115,5 +115,5 @@ func (o Outcome) mayEarnRetry() bool {
 func (t *tally) isQuick(took time.Duration) bool {
 	t.use.pool.mutex.Lock()
 	defer t.use.pool.mutex.Unlock()
-	return took <= max(quickFailureMax, t.use.service.reserve.slow())
+	return took <= max(quickFailureMax, t.use.service.reserve.Slow())
 }

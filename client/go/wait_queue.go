@@ -124,7 +124,7 @@ func (q *waitQueue) nextAttempt(l *lane) time.Duration {
 func (q *waitQueue) slow() time.Duration {
 	q.pool.mutex.Lock()
 	defer q.pool.mutex.Unlock()
-	return q.tally.use.service.reserve.slow()
+	return q.tally.use.service.reserve.Slow()
 }
 
 // reject counts a refusal for a call, and returns its error.

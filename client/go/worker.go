@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	poolrules "example.com/breakerd/internal/pool"
 	"example.com/breakerd/internal/scope"
 )
 
@@ -47,13 +48,13 @@ func (w *worker) take(ctx context.Context, t *tally, request *scope.Call) error 
 		w.attach(u, request)
 		w.replaceOuter(1)
 		verdict := u.admit(w.request, 0)
-		if isAllowed = verdict == allowCall; isAllowed {
+		if isAllowed = verdict == poolrules.AllowCall; isAllowed {
 			w.endAdmission(true)
 			u.serveRequest(w.request)
 			return
 		}
 		// Earlier calls are rejected first. An inner call does not queue for that, or it would lose its outer guard's worker.
-		if verdict == rejectCall && (u.service.waiting == 0 || w.outer != nil) {
+		if verdict == poolrules.RejectCall && (u.service.waiting == 0 || w.outer != nil) {
 			w.endAdmission(false)
 			return
 		}
@@ -99,7 +100,7 @@ func (t *tally) poolRejection() *RejectedError {
 	u := &t.use
 	u.pool.mutex.Lock()
 	held, size, unit := u.pool.heldWorkers(), u.pool.workers, "workers"
-	if connections := u.service.connections.size; u.pooled.waitsSince != 0 {
+	if connections := u.service.connections.Size; u.pooled.WaitsSince != 0 {
 		held, size, unit = min(u.held.Load(), connections), connections, "connections"
 	}
 	u.pool.mutex.Unlock()
@@ -154,7 +155,7 @@ func (w *worker) send() bool {
 	if w.use.isAmple(w.use.pool.total.Load() - 1) {
 		return false
 	}
-	w.use.service.reserve.recordSent(&w.use.endpoint, now())
+	w.use.service.reserve.RecordSent(&w.use.endpoint, now())
 	return true
 }
 

@@ -1,4 +1,4 @@
-package breakerd
+package pool
 
 // A port of client/src/reserve/queue.rs, which explains the fields and constants.
 
@@ -15,10 +15,10 @@ type queueGrowth struct {
 	peak                     int64
 }
 
-func (q *queueGrowth) follow(now time.Duration, u usage) {
+func (q *queueGrowth) follow(now time.Duration, u Usage) {
 	waiting := u.unscopedWaiting()
-	width := u.own + waiting
-	if waiting <= 0 || width < u.workers || width <= q.peak {
+	width := u.Own + waiting
+	if waiting <= 0 || width < u.Workers || width <= q.peak {
 		return
 	}
 	gap := (now - q.since + burstMin) / time.Duration(waiting)
@@ -31,6 +31,6 @@ func (q *queueGrowth) follow(now time.Duration, u usage) {
 }
 
 // hasSettled needs waiting calls, because a queue also stops growing once its calls are allowed or rejected.
-func (q *queueGrowth) hasSettled(now time.Duration, u usage, patience time.Duration) bool {
+func (q *queueGrowth) hasSettled(now time.Duration, u Usage, patience time.Duration) bool {
 	return q.peak > 0 && u.unscopedWaiting() > 0 && q.settlesAt <= min(now, q.since+patience)
 }

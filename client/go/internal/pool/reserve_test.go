@@ -1,4 +1,4 @@
-package breakerd
+package pool
 
 import (
 	"cmp"
@@ -24,46 +24,56 @@ type reserveStep struct {
 	Expect                                  any
 }
 
-func (s reserveStep) run(t *testing.T, service *serviceUse, name *poolUse) any {
+type serviceState struct {
+	reserve     Reserve
+	connections ServicePool
+}
+
+type nameState struct {
+	endpoint Endpoint
+	pooled   PooledName
+}
+
+func (s reserveStep) run(t *testing.T, service *serviceState, name *nameState) any {
 	r, e := &service.reserve, &name.endpoint
 	at := time.Duration(s.At) * time.Millisecond
-	u := usage{
+	u := Usage{
 		cmp.Or(s.Workers, 32), s.Own + s.Others, s.Own, s.Own - s.Siblings, s.Waiting, s.OwnWaiting,
 		s.Scoped, s.ScopedWaiting, s.Parallel, s.IsScoped, s.HasCall, s.HasPool,
 	}
-	held := heldConnections{u.own + s.Calls, u.endpoint + s.Calls}
+	held := HeldConnections{u.Own + s.Calls, u.Endpoint + s.Calls}
 	switch s.Op {
 	case "admit":
-		return describeAdmission(r.admit(e, at, u))
+		return describeAdmission(r.Admit(e, at, u))
 	case "await":
-		if r.awaitsAgent(at, u) {
-			return describeAdmission(admission(r.agentDue))
+		if r.AwaitsAgent(at, u) {
+			return describeAdmission(Admission(r.AgentDue))
 		}
 		return "allow"
 	case "pool_admit":
-		return describeAdmission(service.connections.admit(&name.pooled, at, held, u, r))
+		return describeAdmission(service.connections.Admit(&name.pooled, at, held, u, r))
 	case "pool_size":
-		service.connections.size = s.Size
+		service.connections.Size = s.Size
 	case "pool_answer":
-		service.connections.recordAnswer(&name.pooled, at, time.Duration(s.Took)*time.Millisecond, r)
+		service.connections.RecordAnswer(&name.pooled, at, time.Duration(s.Took)*time.Millisecond, r)
 	case "adopt":
-		r.adopt(learned{s.Known[0], time.Duration(s.Known[1]) * time.Microsecond, s.Known[2]})
+		r.Adopt(Learned{s.Known[0], time.Duration(s.Known[1]) * time.Microsecond, s.Known[2]})
 	case "sent":
-		r.recordSent(e, at)
+		r.RecordSent(e, at)
 	case "answer", "error":
-		r.recordEnd(e, at, u, s.Op == "answer", time.Duration(s.Took)*time.Millisecond)
+		r.RecordEnd(e, at, u, s.Op == "answer", time.Duration(s.Took)*time.Millisecond)
 	default:
 		t.Fatal("unknown op", s.Op)
 	}
-	known := r.learned()
-	return []any{float64(known.samples), float64(known.latency.Microseconds()), float64(known.shortagePPM)}
+	known := r.Learned()
+	return []any{float64(known.Samples), float64(known.Latency.Microseconds()), float64(known.ShortagePPM)}
 }
 
-func describeAdmission(a admission) any {
+func describeAdmission(a Admission) any {
 	switch a {
-	case allowCall:
+	case AllowCall:
 		return "allow"
-	case rejectCall:
+	case RejectCall:
 		return "reject"
 	default:
 		return float64(a) / float64(time.Millisecond)
@@ -71,7 +81,7 @@ func describeAdmission(a admission) any {
 }
 
 func TestReserveFollowsTheVectors(t *testing.T) {
-	text, err := os.ReadFile("../../tests/data/reserve_vectors.json")
+	text, err := os.ReadFile("../../../../tests/data/reserve_vectors.json")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -86,9 +96,9 @@ func TestReserveFollowsTheVectors(t *testing.T) {
 	}
 	for _, vector := range vectors.Cases {
 		t.Run(vector.Name, func(t *testing.T) {
-			service, endpoints := &serviceUse{}, map[string]*poolUse{}
+			service, endpoints := &serviceState{}, map[string]*nameState{}
 			for _, step := range vector.Steps {
-				endpoints[step.Name] = cmp.Or(endpoints[step.Name], &poolUse{})
+				endpoints[step.Name] = cmp.Or(endpoints[step.Name], &nameState{})
 				var got any
 				for range cmp.Or(step.Times, 1) {
 					got = step.run(t, service, endpoints[step.Name])
