@@ -3,6 +3,8 @@ package breakerd
 import (
 	"io"
 	"net/http"
+
+	"example.com/breakerd/internal/base"
 )
 
 // smallBody is the size up to which a socket accepts a request without waiting.
@@ -96,7 +98,7 @@ func (d *download) turn(isWaiting bool) {
 	e := d.exchange
 	e.locked(func() {
 		e.turn(isWaiting)
-		setTimer(e.timeout, isWaiting && !d.isStream, e.permit.terms.timeout)
+		base.SetTimer(e.timeout, isWaiting && !d.isStream, e.permit.terms.timeout)
 	})
 }
 

@@ -6,6 +6,8 @@ import (
 	"errors"
 	"io"
 	"reflect"
+
+	"example.com/breakerd/internal/base"
 )
 
 // depthMax ends the walk through a cyclic value. A level of decoded JSON takes two.
@@ -94,7 +96,7 @@ func copyOf(value reflect.Value) reflect.Value {
 }
 
 func isOneShot(value reflect.Value) bool {
-	return value.IsValid() && (staysOpen(value.Type()) || value.Type().Implements(reflect.TypeFor[io.Reader]())) && !value.IsZero()
+	return value.IsValid() && (base.StaysOpen(value.Type()) || value.Type().Implements(reflect.TypeFor[io.Reader]())) && !value.IsZero()
 }
 
 func isNumber(of reflect.Type) bool {

@@ -9,6 +9,8 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+
+	"example.com/breakerd/internal/base"
 )
 
 // rules has the rules of the error table that all libraries share, by their codes.
@@ -78,22 +80,18 @@ type message struct {
 
 // messages are the missing rows and credentials, full pools and lost connections that are known by their texts.
 var messages = []message{
-	{"no_rows", anyOf(
+	{"no_rows", base.AnyOf(
 		`(pg: )?no rows in result set`, `record not found`, `mongo: no documents in result`,
 		`redis: nil`, `redigo: nil returned`, `(redis|valkey) nil message`, `memcache: cache miss`,
 	)},
-	{poolTimeout, anyOf(
+	{poolTimeout, base.AnyOf(
 		`(redis|pg): connection pool timeout`, `(redis|redigo): connection pool exhausted`,
 		`timed out while checking out a connection from connection pool.*`,
 	)},
-	{"no_credentials", anyOf(
+	{"no_credentials", base.AnyOf(
 		`no EC2 IMDS role found, .*`, `NoCredentialProviders: .*`, `static credentials are empty`,
 		`(google|credentials): could not find default credentials\..*`,
 	)},
-	{misuse, anyOf(mongoMistakes...)},
-	{"connect", anyOf(`invalid connection`, `conn closed`, `redis: all (ring shards are down|sentinels .*)`)},
-}
-
-func anyOf(patterns ...string) *regexp.Regexp {
-	return regexp.MustCompile(`(?s)^(` + strings.Join(patterns, "|") + `)$`)
+	{misuse, base.AnyOf(mongoMistakes...)},
+	{"connect", base.AnyOf(`invalid connection`, `conn closed`, `redis: all (ring shards are down|sentinels .*)`)},
 }

@@ -3,7 +3,11 @@ package breakerd
 // This file has deprecated guesses, for documented behaviour that no type or code can give. Do not extend them.
 // WithOutcome replaces them.
 
-import "regexp"
+import (
+	"regexp"
+
+	"example.com/breakerd/internal/base"
+)
 
 // invalidRequest matches the errors with which net/http refuses to send a request. They have no types.
 var invalidRequest = regexp.MustCompile(`^(net/http: (invalid (header|trailer|method)|can't write control)|unsupported protocol scheme|` +
@@ -15,8 +19,8 @@ var invalidRPC = regexp.MustCompile(`^rpc error: code = (Internal|ResourceExhaus
 
 // guessedMessages are the mistakes of a caller that drivers and ORMs report with nothing but a text.
 var guessedMessages = []message{
-	{"constraint", anyOf(`duplicated key not allowed`, `violates (foreign key|check) constraint`)},
-	{misuse, anyOf(
+	{"constraint", base.AnyOf(`duplicated key not allowed`, `violates (foreign key|check) constraint`)},
+	{misuse, base.AnyOf(
 		// database/sql and sqlx
 		`sql: (Scan (error|called)|expected \d+|converting argument|driver does not support|RawBytes|Tx\.Stmt|unknown driver).*`,
 		`sql: ((database is|statement is|Rows are) closed|no Rows available)`,

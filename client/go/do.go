@@ -7,6 +7,8 @@ import (
 	"net/http"
 	"reflect"
 	"time"
+
+	"example.com/breakerd/internal/base"
 )
 
 // Do runs call unless the service's breaker rejects it, and reports the outcome. A rejection is a [*RejectedError].
@@ -66,7 +68,7 @@ func runAllowed[T any](
 	ctx context.Context, service *Service, plain *plainCall, permit *permitState, call func(context.Context) (T, error), outcome *ended,
 ) (result T, err error) {
 	if permit != nil && permit.terms.timeout > 0 && !endsWithin(ctx, permit.terms.timeout) {
-		limited := withTimeout(ctx, permit.terms.timeout, !staysOpen(reflect.TypeFor[T]()))
+		limited := withTimeout(ctx, permit.terms.timeout, !base.StaysOpen(reflect.TypeFor[T]()))
 		defer limited.lift()
 		ctx = limited
 	}

@@ -8,6 +8,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"example.com/breakerd/internal/base"
 )
 
 // exchange follows one HTTP request and its response, and reports the call.
@@ -161,7 +163,7 @@ func (e *exchange) locked(change func()) {
 
 func (e *exchange) receive(response *http.Response) {
 	e.hasResponded, e.uploadPauses, e.pace = true, e.pace.callersTime(), pace{since: now()}
-	setTimer(e.timeout, false, 0)
+	base.SetTimer(e.timeout, false, 0)
 	outcome := OutcomeOfStatus(response.StatusCode, response.Header)
 	e.permit.attempt.Load().noteAnswer(outcome, response.Header)
 	e.status = ignoredHTTP(outcome, response.StatusCode)
@@ -203,7 +205,7 @@ func (e *exchange) turn(isWaiting bool) {
 	e.pace.turn(isWaiting)
 	if !e.hasEnded {
 		e.permit.setWaiting(isWaiting)
-		setTimer(e.idle, !isWaiting, streamWait)
+		base.SetTimer(e.idle, !isWaiting, streamWait)
 	}
 }
 
@@ -228,7 +230,7 @@ func (e *exchange) end(outcome Outcome) {
 		return
 	}
 	e.hasEnded = true
-	setTimer(e.idle, false, 0)
+	base.SetTimer(e.idle, false, 0)
 	if e.unwatch != nil {
 		e.unwatch()
 	}
@@ -246,10 +248,3 @@ func (e *exchange) end(outcome Outcome) {
 }
 
 // setTimer starts or stops a timer, if there is one.
-func setTimer(timer *time.Timer, runs bool, wait time.Duration) {
-	if timer != nil && runs {
-		timer.Reset(wait)
-	} else if timer != nil {
-		timer.Stop()
-	}
-}

@@ -7,6 +7,8 @@ import (
 	"strings"
 	"sync"
 	"time"
+
+	"example.com/breakerd/internal/base"
 )
 
 // Fake is a test double: a client without an agent, whose breakers the test controls. Every change applies to the very
@@ -64,7 +66,7 @@ func (f *Fake) Rejections(service string) (calls int) {
 }
 
 func (f *Fake) change(service string, change func(*fakeBreaker)) {
-	if err := checkName(service); err != nil {
+	if err := base.CheckName(service); err != nil {
 		panic(err)
 	}
 	f.agent.with(service, change)
@@ -108,7 +110,7 @@ func (a *fakeAgent) acquire(p *permitState, _ time.Duration) error {
 
 func (a *fakeAgent) decide(p *permitState) (err error) {
 	service, into := p.service, &p.own
-	if err := checkName(service.name); err != nil {
+	if err := base.CheckName(service.name); err != nil {
 		return WithOutcome(err, Outcome{Result: Cancelled}) // No fallback may hide it.
 	}
 	a.with(service.name, func(called *fakeBreaker) {

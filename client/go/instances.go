@@ -9,6 +9,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"example.com/breakerd/internal/base"
 )
 
 const (
@@ -109,7 +111,7 @@ func (i *instance) noteFailure() {
 func (i *instance) hasEndpointOf(service *Service) bool {
 	if !i.isChecked {
 		i.isChecked = true
-		if name := service.name + "/" + i.name; checkName(name) == nil {
+		if name := service.name + "/" + i.name; base.CheckName(name) == nil {
 			i.endpoint = &Service{agent: service.agent, name: name}
 		}
 	}

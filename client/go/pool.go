@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"example.com/breakerd/internal/base"
 	poolrules "example.com/breakerd/internal/pool"
 	"example.com/breakerd/internal/scope"
 )
@@ -133,7 +134,7 @@ func (p *pool) serve() {
 	if due != 0 && p.timer == nil {
 		p.timer = time.AfterFunc(time.Duration(due)-now(), func() { p.change(func() {}) })
 	} else {
-		setTimer(p.timer, due != 0, time.Duration(due)-now())
+		base.SetTimer(p.timer, due != 0, time.Duration(due)-now())
 	}
 }
 

@@ -3,6 +3,8 @@ package breakerd
 import (
 	"slices"
 	"sync/atomic"
+
+	"example.com/breakerd/internal/base"
 )
 
 const (
@@ -29,7 +31,7 @@ func (s *servedNames) all() []string {
 
 func (s *servedNames) accepts(name string) bool {
 	names := s.all()
-	return len(names) < servedMax && !slices.Contains(names, name) && checkName(name) == nil
+	return len(names) < servedMax && !slices.Contains(names, name) && base.CheckName(name) == nil
 }
 
 func (l *link) serves(name string) {

@@ -2,12 +2,11 @@ package breakerd
 
 import (
 	"context"
-	"net/http"
-	"reflect"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"example.com/breakerd/internal/base"
 )
 
 // timeoutContext has a deadline that is lifted when the call returns. From then on it behaves as its parent, because
@@ -52,7 +51,7 @@ func (c *timeoutContext) interrupt(err error) {
 
 // lift removes the deadline, unless it has passed.
 func (c *timeoutContext) lift() {
-	setTimer(c.timer, false, 0)
+	base.SetTimer(c.timer, false, 0)
 	c.mutex.Lock()
 	defer c.mutex.Unlock()
 	c.showsDeadline = false
@@ -134,18 +133,4 @@ func (c *timeoutContext) AfterFunc(run func()) (stop func() bool) {
 		stopExpiry()
 		return !isTaken.Swap(true)
 	}
-}
-
-// staysOpen returns whether a result of this type is still in use after its call. Such a call must not see the deadline,
-// which cannot be lifted once a driver has copied it to a socket or a server.
-func staysOpen(result reflect.Type) bool {
-	return result == reflect.TypeFor[*http.Response]() || result.Kind() == reflect.Chan || result.Kind() == reflect.Func ||
-		result.NumMethod() > 0 && slices.ContainsFunc(openTypes, result.Implements)
-}
-
-var openTypes = []reflect.Type{
-	reflect.TypeFor[interface{ Close() error }](),
-	reflect.TypeFor[interface{ Close() }](),
-	reflect.TypeFor[interface{ CloseSend() error }](),
-	reflect.TypeFor[interface{ Commit() error }](),
 }

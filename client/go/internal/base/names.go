@@ -1,4 +1,4 @@
-package breakerd
+package base
 
 import (
 	"fmt"
@@ -8,8 +8,8 @@ import (
 	"unicode"
 )
 
-// checkName applies the agent's rules for the name of a service.
-func checkName(name string) error {
+// CheckName applies the agent's rules for the name of a service.
+func CheckName(name string) error {
 	var rule string
 	switch segments := strings.Split(name, "/"); {
 	case name == "" || len(name) > 200:
@@ -51,7 +51,7 @@ var invisible = regexp.MustCompile("[\u00ad\u034f\u061c\u115f\u1160\u17b4\u17b5\
 	"\u2800\u3164\ufdd0\ufe00-\ufe0f\ufeff\uffa0\ufff0-\ufffb\U0001bca0-\U0001bca3\U0001d173-\U0001d17a\U000e0000-\U000e0fff]")
 
 // shaping matches three characters if the invisible one in the middle changes how the others are rendered.
-var shaping = anyOf(
+var shaping = AnyOf(
 	arabic+joiner+arabic, indic+joiner+".", symbol+"\u200d"+symbol, symbol+selector+".", ideograph+selector+".", "[^ ]"+selector+"\u20e3",
 	"[\u1820-\u18aa][\u180b-\u180f].", "[\U0001f3f4\U000e0020-\U000e007e][\U000e0020-\U000e007f].",
 )
