@@ -7,6 +7,8 @@ import (
 	"io"
 	"reflect"
 	"time"
+
+	"example.com/breakerd/internal/cache"
 )
 
 // Fallback is a call's part of the policy's fallback.
@@ -133,23 +135,23 @@ func (f Fallback[T]) cacheKey() cacheKey {
 
 // measure also finds out whether the value can be cached.
 func (f Fallback[T]) measure(value T, bytesMax int64) (int64, error) {
-	size := sizer{bytesMax: bytesMax}
-	if isOneShot(reflect.ValueOf(value)) {
-		return 0, errOneShot
+	size := cache.Sizer{BytesMax: bytesMax}
+	if cache.IsOneShot(reflect.ValueOf(value)) {
+		return 0, cache.ErrOneShot
 	} else if f.Size == nil || f.Clone == nil {
-		size.add(reflect.ValueOf(value), 0)
+		size.Add(reflect.ValueOf(value), 0)
 	}
 	if f.Size != nil {
-		return int64(max(f.Size(value), 0)), size.err
+		return int64(max(f.Size(value), 0)), size.Err
 	}
-	return size.bytes, size.err
+	return size.Bytes, size.Err
 }
 
 func (f Fallback[T]) clone(value T) T {
 	if f.Clone != nil {
 		return f.Clone(value)
 	}
-	unshare(reflect.ValueOf(&value).Elem())
+	cache.Unshare(reflect.ValueOf(&value).Elem())
 	return value
 }
 

@@ -1,4 +1,4 @@
-package breakerd
+package cache
 
 // The default way to measure and copy a result for the cache.
 
@@ -14,58 +14,58 @@ import (
 const depthMax = 128
 
 var (
-	errOneShot  = errors.New("it can be read only once; return its content instead")
+	ErrOneShot  = errors.New("it can be read only once; return its content instead")
 	errTooLarge = errors.New("it is cyclic or too large to copy")
 )
 
-// sizer estimates the size of a value. If it finds no error, unshare can copy the value.
-type sizer struct {
-	bytes, bytesMax int64
-	err             error
+// Sizer estimates the size of a value. If it finds no error, unshare can copy the value.
+type Sizer struct {
+	Bytes, BytesMax int64
+	Err             error
 }
 
-func (s *sizer) add(value reflect.Value, depth int) {
+func (s *Sizer) Add(value reflect.Value, depth int) {
 	switch kind := value.Kind(); {
-	case s.err != nil:
-	case depth > depthMax || s.bytes > s.bytesMax:
-		s.err = errTooLarge
+	case s.Err != nil:
+	case depth > depthMax || s.Bytes > s.BytesMax:
+		s.Err = errTooLarge
 	case !value.IsValid():
-		s.bytes += 8 // A nil pointer.
-	case value.CanInterface() && isOneShot(value):
-		s.err = errOneShot
+		s.Bytes += 8 // A nil pointer.
+	case value.CanInterface() && IsOneShot(value):
+		s.Err = ErrOneShot
 	case kind == reflect.String:
-		s.bytes += int64(value.Len())
+		s.Bytes += int64(value.Len())
 	case kind == reflect.Slice && (isNumber(value.Type().Elem()) || !value.CanInterface()):
-		s.bytes += int64(value.Len()) * int64(value.Type().Elem().Size())
+		s.Bytes += int64(value.Len()) * int64(value.Type().Elem().Size())
 	case kind == reflect.Struct:
 		for i := range value.NumField() {
-			s.add(value.Field(i), depth+1)
+			s.Add(value.Field(i), depth+1)
 		}
 	case !value.CanInterface():
 		// What an unexported field points to may belong to others, who may be changing it.
-		s.bytes += int64(value.Type().Size())
+		s.Bytes += int64(value.Type().Size())
 	case kind == reflect.Pointer || kind == reflect.Interface:
-		s.add(value.Elem(), depth+1)
+		s.Add(value.Elem(), depth+1)
 	case kind == reflect.Slice || kind == reflect.Array:
 		for i := range value.Len() {
-			s.add(value.Index(i), depth+1)
+			s.Add(value.Index(i), depth+1)
 		}
 	case kind == reflect.Map:
 		for entries := value.MapRange(); entries.Next(); {
-			s.add(entries.Key(), depth+1)
-			s.add(entries.Value(), depth+1)
+			s.Add(entries.Key(), depth+1)
+			s.Add(entries.Value(), depth+1)
 		}
 	default:
-		s.bytes += int64(value.Type().Size())
+		s.Bytes += int64(value.Type().Size())
 	}
 }
 
-// unshare replaces what a variable refers to by copies.
-func unshare(variable reflect.Value) {
+// Unshare replaces what a variable refers to by copies.
+func Unshare(variable reflect.Value) {
 	switch kind := variable.Kind(); {
 	case kind == reflect.Struct:
 		for i := range variable.NumField() {
-			unshare(variable.Field(i))
+			Unshare(variable.Field(i))
 		}
 	case !variable.CanSet() || variable.IsZero():
 	case kind == reflect.Interface:
@@ -77,7 +77,7 @@ func unshare(variable reflect.Value) {
 		fallthrough
 	case kind == reflect.Array:
 		for i := 0; i < variable.Len() && !isNumber(variable.Type().Elem()); i++ {
-			unshare(variable.Index(i))
+			Unshare(variable.Index(i))
 		}
 	case kind == reflect.Map:
 		copied := reflect.MakeMapWithSize(variable.Type(), variable.Len())
@@ -91,11 +91,11 @@ func unshare(variable reflect.Value) {
 func copyOf(value reflect.Value) reflect.Value {
 	variable := reflect.New(value.Type()).Elem()
 	variable.Set(value)
-	unshare(variable)
+	Unshare(variable)
 	return variable
 }
 
-func isOneShot(value reflect.Value) bool {
+func IsOneShot(value reflect.Value) bool {
 	return value.IsValid() && (base.StaysOpen(value.Type()) || value.Type().Implements(reflect.TypeFor[io.Reader]())) && !value.IsZero()
 }
 
