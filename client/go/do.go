@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"example.com/breakerd/internal/base"
+	callparts "example.com/breakerd/internal/call"
 )
 
 // Do runs call unless the service's breaker rejects it, and reports the outcome. A rejection is a [*RejectedError].
@@ -68,8 +69,8 @@ func runAllowed[T any](
 	ctx context.Context, service *Service, plain *plainCall, permit *permitState, call func(context.Context) (T, error), outcome *ended,
 ) (result T, err error) {
 	if permit != nil && permit.terms.timeout > 0 && !endsWithin(ctx, permit.terms.timeout) {
-		limited := withTimeout(ctx, permit.terms.timeout, !base.StaysOpen(reflect.TypeFor[T]()))
-		defer limited.lift()
+		limited := callparts.WithTimeout(ctx, permit.terms.timeout, !base.StaysOpen(reflect.TypeFor[T]()))
+		defer limited.Lift()
 		ctx = limited
 	}
 	defer func() {

@@ -10,6 +10,8 @@ import (
 	"runtime/debug"
 	"sync/atomic"
 	"time"
+
+	callparts "example.com/breakerd/internal/call"
 )
 
 // attemptState is what the guards inside an attempt share. It must not refer to the attempt's context, which follows its
@@ -59,7 +61,7 @@ type attempt[T any] struct {
 	balanced *balancedCall // Nil unless it is an HTTP request.
 
 	state   *attemptState
-	ctx     *timeoutContext
+	ctx     *callparts.TimeoutContext
 	began   time.Duration
 	isTaken bool // Whether the caller's goroutine has received the fields below.
 
@@ -72,7 +74,7 @@ type attempt[T any] struct {
 
 // start sends the attempt to results when it ends, or discards it if the whole call is over by then.
 func (a *attempt[T]) start(results chan<- *attempt[T], over <-chan struct{}) {
-	a.state, a.ctx, a.began = &attemptState{permit: a.permit}, withoutTimer(a.parent), now()
+	a.state, a.ctx, a.began = &attemptState{permit: a.permit}, callparts.WithoutTimer(a.parent), now()
 	a.permit.attempt.Store(a.state)
 	go func() {
 		defer func() {
@@ -98,7 +100,7 @@ func (a *attempt[T]) mayBeRepeated() bool {
 
 // deliver ends as the attempt has, in the caller's goroutine.
 func (a *attempt[T]) deliver() (T, error) {
-	if a.ctx.lift(); a.panicked != nil {
+	if a.ctx.Lift(); a.panicked != nil {
 		panic(a.panicked)
 	} else if !a.hasReturned {
 		runtime.Goexit()
@@ -114,7 +116,7 @@ func (a *attempt[T]) drop(isOvertaken bool) {
 		a.balanced.end(notSent)
 		a.permit.end(notSent)
 	}
-	if a.ctx.interrupt(context.Canceled); a.isTaken {
+	if a.ctx.Interrupt(context.Canceled); a.isTaken {
 		a.closeValue()
 	}
 }

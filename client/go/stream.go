@@ -21,7 +21,7 @@ func (p *permitState) expectStream(method string) {
 	p.mutex.Lock()
 	t := p.grant.tally()
 	p.mutex.Unlock()
-	mayBeQuiet := t == nil || !t.streams.isPrompt(method)
+	mayBeQuiet := t == nil || !t.streams.IsPrompt(method)
 	if mayBeQuiet {
 		p.nearestChoice().rest(true)
 	}
@@ -52,7 +52,7 @@ func (p *permitState) established() {
 // noteResponse records how long an expected stream took to respond. The caller holds the mutex.
 func (p *permitState) noteResponse() {
 	if t := p.grant.tally(); t != nil && !p.hasEnded && p.provisional != nil && p.provisional.Result == Cancelled {
-		t.streams.record(p.provisional.method, now()-p.provisional.since)
+		t.streams.Record(p.provisional.method, now()-p.provisional.since)
 	}
 }
 

@@ -7,6 +7,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	callparts "example.com/breakerd/internal/call"
 )
 
 const (
@@ -39,7 +41,7 @@ type tally struct {
 	streamsHangUntil atomic.Int64
 	// Until when calls that a drill has delayed may hold workers.
 	drilledUntil atomic.Int64
-	streams      streamHistory
+	streams      callparts.StreamHistory
 	strikes
 	status   status
 	fallback fallbackStore

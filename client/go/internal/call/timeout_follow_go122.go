@@ -1,6 +1,6 @@
 //go:build !go1.24
 
-package breakerd
+package call
 
 import (
 	"context"
@@ -8,9 +8,9 @@ import (
 )
 
 // followWhileInUse closes done when the parent ends. Without weak pointers, that holds while the context is reachable.
-func (c *timeoutContext) followWhileInUse() {
+func (c *TimeoutContext) followWhileInUse() {
 	done := c.done
 	stop := context.AfterFunc(c.parent, func() { close(done) })
 	c.timer, c.unfollow = nil, nil // They refer to c, and a cycle is never finalized.
-	runtime.SetFinalizer(c, func(*timeoutContext) { stop() })
+	runtime.SetFinalizer(c, func(*TimeoutContext) { stop() })
 }

@@ -1,4 +1,4 @@
-package breakerd
+package call
 
 import (
 	"sync"
@@ -11,13 +11,13 @@ const (
 	methodsMax   = 256
 )
 
-// streamHistory learns which of a service's streams respond promptly. If such a stream is silent, the service hangs.
-type streamHistory struct {
+// StreamHistory learns which of a service's streams respond promptly. If such a stream is silent, the service hangs.
+type StreamHistory struct {
 	mutex sync.Mutex
 	runs  map[string]int // Consecutive prompt responses, by method.
 }
 
-func (h *streamHistory) record(method string, wait time.Duration) {
+func (h *StreamHistory) Record(method string, wait time.Duration) {
 	h.mutex.Lock()
 	defer h.mutex.Unlock()
 	switch {
@@ -30,7 +30,7 @@ func (h *streamHistory) record(method string, wait time.Duration) {
 	}
 }
 
-func (h *streamHistory) isPrompt(method string) bool {
+func (h *StreamHistory) IsPrompt(method string) bool {
 	h.mutex.Lock()
 	defer h.mutex.Unlock()
 	return h.runs[method] == promptRun

@@ -1,4 +1,4 @@
-package breakerd
+package call
 
 import (
 	"context"
@@ -9,9 +9,9 @@ import (
 	"example.com/breakerd/internal/base"
 )
 
-// timeoutContext has a deadline that is lifted when the call returns. From then on it behaves as its parent, because
+// TimeoutContext has a deadline that is lifted when the call returns. From then on it behaves as its parent, because
 // rows, transactions and bodies live as long as their context. The standard contexts can only be released by cancelling them.
-type timeoutContext struct {
+type TimeoutContext struct {
 	parent   context.Context
 	deadline time.Time
 	timer    *time.Timer
@@ -26,21 +26,21 @@ type timeoutContext struct {
 	unfollow      func() bool   // Stops the parent from closing done.
 }
 
-func withTimeout(parent context.Context, timeout time.Duration, showsDeadline bool) *timeoutContext {
-	c := withoutTimer(parent)
+func WithTimeout(parent context.Context, timeout time.Duration, showsDeadline bool) *TimeoutContext {
+	c := WithoutTimer(parent)
 	c.deadline, c.showsDeadline = time.Now().Add(timeout), showsDeadline
-	c.timer = time.AfterFunc(timeout, func() { c.interrupt(context.DeadlineExceeded) })
+	c.timer = time.AfterFunc(timeout, func() { c.Interrupt(context.DeadlineExceeded) })
 	return c
 }
 
-// withoutTimer returns a context that its owner must either interrupt or lift.
-func withoutTimer(parent context.Context) *timeoutContext {
+// WithoutTimer returns a context that its owner must either interrupt or lift.
+func WithoutTimer(parent context.Context) *TimeoutContext {
 	expiry, expire := context.WithCancelCause(context.WithoutCancel(parent))
-	return &timeoutContext{parent: parent, expiry: expiry, expire: expire}
+	return &TimeoutContext{parent: parent, expiry: expiry, expire: expire}
 }
 
-// interrupt ends the context, unless it is lifted.
-func (c *timeoutContext) interrupt(err error) {
+// Interrupt ends the context, unless it is lifted.
+func (c *TimeoutContext) Interrupt(err error) {
 	c.mutex.Lock()
 	defer c.mutex.Unlock()
 	if c.refresh(); c.err == nil && !c.isLifted {
@@ -49,8 +49,8 @@ func (c *timeoutContext) interrupt(err error) {
 	}
 }
 
-// lift removes the deadline, unless it has passed.
-func (c *timeoutContext) lift() {
+// Lift removes the deadline, unless it has passed.
+func (c *TimeoutContext) Lift() {
 	base.SetTimer(c.timer, false, 0)
 	c.mutex.Lock()
 	defer c.mutex.Unlock()
@@ -66,20 +66,20 @@ func (c *timeoutContext) lift() {
 }
 
 // refresh ends the context if its parent has ended. The caller holds the mutex, as for end.
-func (c *timeoutContext) refresh() {
+func (c *TimeoutContext) refresh() {
 	if err := c.parent.Err(); err != nil && c.err == nil {
 		c.end(err)
 	}
 }
 
-func (c *timeoutContext) end(err error) {
+func (c *TimeoutContext) end(err error) {
 	if c.err = err; c.done != nil && !c.isLifted {
 		c.unfollow()
 		close(c.done)
 	}
 }
 
-func (c *timeoutContext) Deadline() (time.Time, bool) {
+func (c *TimeoutContext) Deadline() (time.Time, bool) {
 	c.mutex.Lock()
 	defer c.mutex.Unlock()
 	if !c.showsDeadline {
@@ -88,7 +88,7 @@ func (c *timeoutContext) Deadline() (time.Time, bool) {
 	return c.deadline, true
 }
 
-func (c *timeoutContext) Done() <-chan struct{} {
+func (c *TimeoutContext) Done() <-chan struct{} {
 	c.mutex.Lock()
 	defer c.mutex.Unlock()
 	switch c.refresh(); {
@@ -103,7 +103,7 @@ func (c *timeoutContext) Done() <-chan struct{} {
 	return c.done
 }
 
-func (c *timeoutContext) Err() error {
+func (c *TimeoutContext) Err() error {
 	c.mutex.Lock()
 	defer c.mutex.Unlock()
 	c.refresh()
@@ -111,7 +111,7 @@ func (c *timeoutContext) Err() error {
 }
 
 // Value also provides the cause, which [context.Cause] looks up as a value.
-func (c *timeoutContext) Value(key any) any {
+func (c *TimeoutContext) Value(key any) any {
 	if c.expiry.Err() != nil {
 		return c.expiry.Value(key)
 	}
@@ -119,7 +119,7 @@ func (c *timeoutContext) Value(key any) any {
 }
 
 // AfterFunc lets a derived context follow this one without a goroutine.
-func (c *timeoutContext) AfterFunc(run func()) (stop func() bool) {
+func (c *TimeoutContext) AfterFunc(run func()) (stop func() bool) {
 	var isTaken atomic.Bool
 	runOnce := func() {
 		if !isTaken.Swap(true) {

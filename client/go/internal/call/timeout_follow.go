@@ -1,6 +1,6 @@
 //go:build go1.24
 
-package breakerd
+package call
 
 import (
 	"context"
@@ -11,7 +11,7 @@ import (
 
 // followWhileInUse closes done when the parent ends. A parent may last as long as the process, so it must not keep an
 // entry for each call. A goroutine that waits for done may hold nothing else, so the entry lasts as long as the channel.
-func (c *timeoutContext) followWhileInUse() {
+func (c *TimeoutContext) followWhileInUse() {
 	// A channel is a pointer to the heap, but weak.Make does not accept its type.
 	channel := *(**byte)(unsafe.Pointer(&c.done))
 	reference := weak.Make(channel)
