@@ -5,6 +5,8 @@ package breakerd
 import (
 	"maps"
 	"time"
+
+	"example.com/breakerd/internal/choose"
 )
 
 const (
@@ -25,7 +27,7 @@ func (t *addressTests) take(offered []string, isDue map[string]bool, at time.Dur
 	}
 	maps.DeleteFunc(t.testedAt, func(_ string, tested time.Duration) bool { return at-tested >= testInterval })
 	for _, address := range offered {
-		if _, isTested := t.testedAt[address]; !isTested && isDue[instanceName(address)] {
+		if _, isTested := t.testedAt[address]; !isTested && isDue[choose.InstanceName(address)] {
 			if t.testedAt == nil {
 				t.testedAt = map[string]time.Duration{}
 			}

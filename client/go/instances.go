@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"example.com/breakerd/internal/base"
+	"example.com/breakerd/internal/choose"
 )
 
 const (
@@ -63,7 +64,7 @@ func (t *instanceTable) currentWeights() *weights {
 func (t *instanceTable) entry(offered []string, index int, at time.Duration) *instance {
 	text := offered[index]
 	i := t.instance(text, at)
-	if !i.hasAbridgedEntry || !isAbridged(text, i.name) {
+	if !i.hasAbridgedEntry || !choose.IsAbridged(text, i.name) {
 		return i
 	}
 	isNamesake := func(other string) bool { return other != text && t.instance(other, at).name == i.name }
@@ -79,13 +80,13 @@ func (t *instanceTable) instance(text string, at time.Duration) *instance {
 		if t.byName == nil {
 			t.byText, t.byName = map[string]*instance{}, map[string]*instance{}
 		}
-		name := instanceName(text)
+		name := choose.InstanceName(text)
 		if i = t.byName[name]; i == nil {
 			if i = (&instance{name: strings.Clone(name), isKept: len(t.byName) < instancesMax}); i.isKept {
 				t.byName[i.name] = i
 			}
 		}
-		i.hasAbridgedEntry = i.hasAbridgedEntry || isAbridged(text, name)
+		i.hasAbridgedEntry = i.hasAbridgedEntry || choose.IsAbridged(text, name)
 		if i.isKept && len(t.byText) < instancesMax && len(text) <= cachedTextMax {
 			t.byText[strings.Clone(text)] = i
 		}

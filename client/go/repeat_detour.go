@@ -3,7 +3,11 @@ package breakerd
 // Keeps a second attempt away from the connection and the address of the first. net/http cannot be told which pooled
 // connection to take, so each address has a spare sender that only second attempts and tests use.
 
-import "slices"
+import (
+	"slices"
+
+	"example.com/breakerd/internal/choose"
+)
 
 const sparesMax = 256 // Of one base.
 
@@ -34,7 +38,7 @@ func (c *balancedCall) findDetour() *detour {
 		}
 		return d
 	}
-	other.rival = &instance{name: instanceName(d.from)}
+	other.rival = &instance{name: choose.InstanceName(d.from)}
 	if other.subscribe(now()); !other.pick(filter{at: now()}) {
 		return nil
 	}

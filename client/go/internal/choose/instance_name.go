@@ -1,4 +1,4 @@
-package breakerd
+package choose
 
 import (
 	"cmp"
@@ -11,8 +11,8 @@ import (
 
 const instanceNameMax = 128
 
-// instanceName returns one segment with the host, port and path of a list's entry. It is empty if they are unclear.
-func instanceName(text string) string {
+// InstanceName returns one segment with the host, port and path of a list's entry. It is empty if they are unclear.
+func InstanceName(text string) string {
 	if !mayHavePassword(text) {
 		if _, rest, hasScheme := strings.Cut(text, "://"); hasScheme {
 			text = rest
@@ -30,8 +30,8 @@ func instanceName(text string) string {
 	return cutName(name, instanceNameMax-len(suffix)) + suffix
 }
 
-// isAbridged returns whether the name may omit what distinguishes two hosts.
-func isAbridged(text, name string) bool {
+// IsAbridged returns whether the name may omit what distinguishes two hosts.
+func IsAbridged(text, name string) bool {
 	return mayHavePassword(text) || len(name) > instanceNameMax-utf8.UTFMax
 }
 

@@ -3,7 +3,7 @@
 // Names reach other hosts, so an address is built from the parts that the rule recognizes, and never by removing what
 // looks secret. A string with a second reading has no address. All five libraries have the same functions.
 
-package breakerd
+package choose
 
 import (
 	"regexp"

@@ -1,0 +1,2 @@
+// Package choose derives the name of an instance from an entry of a caller's list.
+package choose
