@@ -12,6 +12,7 @@ import (
 
 	"example.com/breakerd/internal/base"
 	"example.com/breakerd/internal/choose"
+	repeatrules "example.com/breakerd/internal/repeat"
 )
 
 const (
@@ -38,7 +39,7 @@ type instanceTable struct {
 	nextSweep      time.Duration
 	order          shuffle
 	failures       recentFailures
-	lateness       *lateness // Nil before the first repeatable call.
+	lateness       *repeatrules.Lateness // Nil before the first repeatable call.
 	instanceReports
 }
 
@@ -127,4 +128,14 @@ func (i *instance) isKnownOpen(at time.Duration) bool {
 	}
 	d := t.decision.Load()
 	return d != nil && d.share == 0 && d.rejection.Service == t.name && (d.isForcedOpen() || at-d.received < d.rejection.RetryAfter)
+}
+
+// sharedLateness takes the mutex itself.
+func (t *instanceTable) sharedLateness() *repeatrules.Lateness {
+	t.mutex.Lock()
+	defer t.mutex.Unlock()
+	if t.lateness == nil {
+		t.lateness = repeatrules.NewLateness()
+	}
+	return t.lateness
 }

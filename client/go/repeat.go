@@ -5,6 +5,8 @@ package breakerd
 import (
 	"context"
 	"time"
+
+	repeatrules "example.com/breakerd/internal/repeat"
 )
 
 // repeater is what differs between a choice and an HTTP request.
@@ -21,7 +23,7 @@ type repeatableCall[T any] struct {
 	caller   context.Context
 	service  *Service
 	table    *instanceTable
-	lateness *lateness
+	lateness *repeatrules.Lateness
 	isProbe  bool
 
 	running   context.Context // Ends with the call, even if the caller's context ends earlier.
@@ -51,7 +53,7 @@ func (c *repeatableCall[T]) run() (chosen *attempt[T]) {
 	c.first.start(c.results, running.Done())
 	defer func() { c.finish(chosen) }()
 	var late <-chan time.Time
-	if c.due = c.lateness.lateAfter(); c.due > 0 {
+	if c.due = c.lateness.LateAfter(); c.due > 0 {
 		c.timer = time.NewTimer(c.due)
 		defer c.timer.Stop()
 		late = c.timer.C
@@ -140,10 +142,10 @@ func (c *repeatableCall[T]) finish(chosen *attempt[T]) {
 	hasSucceeded := chosen != nil && chosen.outcome.Result == Success
 	isSaved := hasSucceeded && chosen == c.second
 	if hasSucceeded {
-		c.lateness.recordSuccess(chosen.outcome.took)
+		c.lateness.RecordSuccess(chosen.outcome.took)
 	}
 	if isSaved && c.asked.isLate {
-		c.lateness.earn(creditOfWin)
+		c.lateness.Earn(repeatrules.CreditOfWin)
 	}
 	if chosen != c.first {
 		c.first.drop(isSaved)

@@ -7,6 +7,8 @@ import (
 	"errors"
 	"fmt"
 	"time"
+
+	repeatrules "example.com/breakerd/internal/repeat"
 )
 
 const repeatRevision = 6 // The first with `repeated`.
@@ -19,7 +21,7 @@ type secondAttempt struct {
 	service  *Service
 	first    *permitState
 	choice   *choice // May be nil.
-	lateness *lateness
+	lateness *repeatrules.Lateness
 	isLate   bool
 	failure  ended // Of the first attempt, unless that is late.
 
@@ -47,7 +49,7 @@ func (s *secondAttempt) decide(caller context.Context, decisions chan<- *secondA
 }
 
 func (s *secondAttempt) admit(caller context.Context) {
-	if s.hasCredit = s.isLate && s.lateness.spend(); s.isLate && !s.hasCredit {
+	if s.hasCredit = s.isLate && s.lateness.Spend(); s.isLate && !s.hasCredit {
 		return
 	}
 	if s.refund = s.service.agent.spendSecond(s); s.refund == nil {
@@ -73,7 +75,7 @@ func (s *secondAttempt) undo() {
 		s.refund()
 	}
 	if s.hasCredit {
-		s.lateness.earn(latePrice)
+		s.lateness.Earn(repeatrules.LatePrice)
 	}
 }
 

@@ -1,4 +1,4 @@
-package breakerd
+package repeat
 
 // When a repeatable call is late, and whether second attempts for that pay off. All libraries have the same rule.
 
@@ -14,12 +14,12 @@ const (
 	lateMin                       = 10 * time.Millisecond
 
 	// The credit is in fiftieths of a second attempt.
-	latePrice, lateCreditMax    = 50, 250
-	creditOfWin, creditOfAnswer = 150, 1
+	LatePrice, lateCreditMax    = 50, 250
+	CreditOfWin, creditOfAnswer = 150, 1
 )
 
-// lateness is the state of one service.
-type lateness struct {
+// Lateness is the state of one service.
+type Lateness struct {
 	mutex     sync.Mutex
 	durations [answersKept]time.Duration
 	answers   int64
@@ -27,24 +27,20 @@ type lateness struct {
 	credit    int
 }
 
-func (t *instanceTable) sharedLateness() *lateness {
-	t.mutex.Lock()
-	defer t.mutex.Unlock()
-	if t.lateness == nil {
-		t.lateness = &lateness{credit: lateCreditMax}
-	}
-	return t.lateness
+// NewLateness starts with the full credit.
+func NewLateness() *Lateness {
+	return &Lateness{credit: lateCreditMax}
 }
 
-// lateAfter is zero while no call is late.
-func (l *lateness) lateAfter() time.Duration {
+// LateAfter is zero while no call is late.
+func (l *Lateness) LateAfter() time.Duration {
 	l.mutex.Lock()
 	defer l.mutex.Unlock()
 	return l.after
 }
 
-func (l *lateness) recordSuccess(took time.Duration) {
-	l.earn(creditOfAnswer)
+func (l *Lateness) RecordSuccess(took time.Duration) {
+	l.Earn(creditOfAnswer)
 	l.mutex.Lock()
 	defer l.mutex.Unlock()
 	l.durations[l.answers%answersKept] = took
@@ -56,18 +52,18 @@ func (l *lateness) recordSuccess(took time.Duration) {
 	}
 }
 
-// spend takes the price of a second attempt, if the credit covers it.
-func (l *lateness) spend() bool {
+// Spend takes the price of a second attempt, if the credit covers it.
+func (l *Lateness) Spend() bool {
 	l.mutex.Lock()
 	defer l.mutex.Unlock()
-	if l.credit < latePrice {
+	if l.credit < LatePrice {
 		return false
 	}
-	l.credit -= latePrice
+	l.credit -= LatePrice
 	return true
 }
 
-func (l *lateness) earn(credit int) {
+func (l *Lateness) Earn(credit int) {
 	l.mutex.Lock()
 	defer l.mutex.Unlock()
 	l.credit = min(l.credit+credit, lateCreditMax)

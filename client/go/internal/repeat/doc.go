@@ -1,0 +1,2 @@
+// Package repeat decides when a repeatable call is late, and whether second attempts pay off.
+package repeat
