@@ -11,11 +11,13 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
+
+	"example.com/breakerd/internal/balance"
 )
 
 // addressDialer connects to one of a name's addresses. It includes the TLS handshake, because a frozen process accepts TCP.
 type addressDialer struct {
-	dial    dialFunc
+	dial    balance.DialFunc
 	secured *http.Transport // Has the TLS settings. Nil for plain HTTP.
 }
 

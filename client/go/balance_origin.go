@@ -10,6 +10,8 @@ import (
 	"net/netip"
 	"sync"
 	"time"
+
+	"example.com/breakerd/internal/balance"
 )
 
 const (
@@ -31,7 +33,7 @@ type origin struct {
 	nextSweep   time.Duration
 	offered     []string      // The latest answer's addresses of the family in use.
 	connectTime time.Duration // Of the latest connection.
-	tests       addressTests
+	tests       balance.AddressTests
 	retirements
 }
 

@@ -9,6 +9,8 @@ import (
 	"slices"
 	"sync"
 	"unsafe"
+
+	"example.com/breakerd/internal/balance"
 )
 
 // clonesMax bounds the retired HTTP/2 connections to one name that can drain at once: an hour of endless streams.
@@ -19,8 +21,8 @@ const clonesMax = 64
 type sender struct {
 	base     *http.Transport // Nil if it cannot be cloned.
 	proxied  *http.Transport
-	dial     dialFunc // Nil unless addresses are chosen.
-	obstacle string   // Why they are not.
+	dial     balance.DialFunc // Nil unless addresses are chosen.
+	obstacle string           // Why they are not.
 
 	mutex  sync.Mutex
 	clones []*http.Transport
@@ -36,7 +38,7 @@ type proxyKey struct{}
 
 func senderKeyOf(t *Transport) senderKey {
 	if b, ok := t.base().(*http.Transport); ok {
-		return senderKey{b, dialersOf(b)}
+		return senderKey{b, balance.DialersOf(b)}
 	}
 	if reflect.TypeOf(t.base()).Kind() != reflect.Pointer {
 		return senderKey{base: t} // The base may not be comparable.
@@ -60,7 +62,7 @@ func newSender(base http.RoundTripper) *sender {
 		s.obstacle = "Base has a protocol from RegisterProtocol or http2.ConfigureTransports"
 		return s
 	}
-	if s.dial = standardDialer(transport); s.dial == nil {
+	if s.dial = balance.StandardDialer(transport); s.dial == nil {
 		s.obstacle = "Base has its own dialer"
 	}
 	s.base, s.proxied = transport, cloneTransport(transport)

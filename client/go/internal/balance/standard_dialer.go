@@ -1,4 +1,4 @@
-package breakerd
+package balance
 
 // Tells net/http's dialer from a program's own. Go cannot compare functions, and remembering the default one at start-up
 // would trust whatever an earlier package has put there. So this file reads the receiver of the method value.
@@ -12,15 +12,15 @@ import (
 	"unsafe"
 )
 
-type dialFunc = func(ctx context.Context, network, address string) (net.Conn, error)
+type DialFunc = func(ctx context.Context, network, address string) (net.Conn, error)
 
-// standardDialer returns nil if the transport has a dialer that differs from that of [http.DefaultTransport].
-func standardDialer(t *http.Transport) dialFunc {
+// StandardDialer returns nil if the transport has a dialer that differs from that of [http.DefaultTransport].
+func StandardDialer(t *http.Transport) DialFunc {
 	standard := &net.Dialer{Timeout: 30 * time.Second, KeepAlive: 30 * time.Second}
 	switch {
-	case dialersOf(t) == [4]unsafe.Pointer{}:
+	case DialersOf(t) == [4]unsafe.Pointer{}:
 		return new(net.Dialer).DialContext
-	case dialersOf(t) != [4]unsafe.Pointer{closureOf(t.DialContext)}:
+	case DialersOf(t) != [4]unsafe.Pointer{closureOf(t.DialContext)}:
 	case reflect.ValueOf(t.DialContext).Pointer() != reflect.ValueOf(standard.DialContext).Pointer():
 	case receiverOf(standard.DialContext) != standard: // The compiler has another layout.
 	case reflect.DeepEqual(receiverOf(t.DialContext), standard):
@@ -29,17 +29,17 @@ func standardDialer(t *http.Transport) dialFunc {
 	return nil
 }
 
-func dialersOf(t *http.Transport) [4]unsafe.Pointer {
+func DialersOf(t *http.Transport) [4]unsafe.Pointer {
 	//nolint:staticcheck // net/http still uses the deprecated dialers.
 	return [4]unsafe.Pointer{closureOf(t.DialContext), closureOf(t.DialTLSContext), closureOf(t.Dial), closureOf(t.DialTLS)}
 }
 
-func closureOf[F dialFunc | func(string, string) (net.Conn, error)](dial F) unsafe.Pointer {
+func closureOf[F DialFunc | func(string, string) (net.Conn, error)](dial F) unsafe.Pointer {
 	return *(*unsafe.Pointer)(unsafe.Pointer(&dial))
 }
 
 // receiverOf needs a method value of [net.Dialer].
-func receiverOf(dial dialFunc) *net.Dialer {
+func receiverOf(dial DialFunc) *net.Dialer {
 	return (*struct {
 		_        uintptr
 		receiver *net.Dialer
