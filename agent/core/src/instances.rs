@@ -1,8 +1,9 @@
 //! Weighs the instances that balancers offer as alternatives. A weight moves calls, and rejects none.
 //!
-//! Each bad call beyond what an instance's siblings explain divides its weight by four (`weight`). There is no state and
-//! no probe: the evidence fades, so a trickle returns by itself, and renews the evidence if the fault remains. Hosts pool
-//! their evidence, so they share that trickle. Weights give way if the healthy instances cannot carry the load (`load`).
+//! Each bad call beyond what an instance's siblings explain divides its weight by four (`weight`). A weight has no state
+//! and no probe: the evidence fades, so a trickle returns by itself, and renews the evidence if the fault remains. Hosts pool
+//! their evidence, so they share that trickle. Weights give way if the healthy instances cannot carry the load
+//! (`load` and `relief`).
 //!
 //! Instances are not in the table of services. They need no breaker, and so cannot displace one.
 
@@ -11,8 +12,10 @@ mod evidence;
 mod guidance;
 mod load;
 mod outliers;
+mod overload;
 mod recent;
 mod record;
+mod relief;
 mod runs;
 mod shortage;
 mod siblings;
@@ -86,11 +89,6 @@ impl Instances {
     /// What operators are told of a service's instances, if this host balances it.
     pub fn outliers_mut(&mut self, service: &str) -> Option<&mut Outliers> {
         self.services.get_mut(service).map(|siblings| &mut siblings.outliers)
-    }
-
-    /// See [`Siblings::record_limit`].
-    pub fn record_limit(&mut self, service: &str) {
-        self.services.get_mut(service).into_iter().for_each(Siblings::record_limit);
     }
 
     /// See [`Siblings::look_for_queue`].

@@ -12,7 +12,7 @@ use crate::core::cluster::Authority;
 use crate::core::digest::Liveness;
 use crate::core::fnv::Fnv;
 use crate::core::instances::{
-    AUDIENCE_MAX, Evidence, Faults, LatestCalls, Observation, Siblings, is_instance, is_weighted, observation_of,
+    AUDIENCE_MAX, Evidence, Faults, LatestCalls, Observation, is_instance, is_weighted, observation_of,
 };
 use crate::core::name::{HostId, ServiceName};
 use crate::core::outcome::Outcome;
@@ -97,8 +97,8 @@ impl Driver {
     pub(super) fn review_instances(&mut self, now: MonoTime) {
         for (service, evidence) in self.instances.review(now) {
             self.update_reductions(now, &service);
-            self.review_limit(now, &service);
-            self.review_excess(now, &service);
+            let (registry, mut context) = self.engine.context(now);
+            self.instances.review_overload(&mut context, registry, &service);
             if self.choosers.is_followed(&service) {
                 self.push_weights(now, &service);
             }
@@ -119,36 +119,6 @@ impl Driver {
             let siblings = self.instances.of(service.as_str());
             let faults = siblings.map(|of| of.outliers.faults(now, &evidence, of.weights())).unwrap_or_default();
             self.engine.outlets.questions.try_send(ToPeers::Instances { to, host, service, evidence, faults }).ok();
-        }
-    }
-
-    /// While overdue calls limit a service, its weights avoid them. Once they do, the limit ends.
-    fn review_limit(&mut self, now: MonoTime, service: &ServiceName) {
-        let services = self.engine.services();
-        let is_limited = services.view(service.as_str()).is_some_and(|of| of.backlog_reason().is_some());
-        if is_limited && is_weighted(service, services, &*self.engine.config) {
-            self.instances.record_limit(service.as_str());
-            let avoided = self.instances.of(service.as_str()).map_or(0, Siblings::avoided_calls);
-            let (registry, mut context) = self.engine.context(now);
-            registry.excuse_overdue_calls(&mut context, service.as_str(), avoided);
-        }
-    }
-
-    /// Hands the calls that the healthy instances cannot carry to the overload control, until the others are back.
-    fn review_excess(&mut self, now: MonoTime, service: &ServiceName) {
-        let Some(siblings) = self.instances.of(service.as_str()) else { return };
-        if !is_weighted(service, self.engine.services(), &*self.engine.config) {
-            return;
-        }
-        let (registry, mut context) = self.engine.context(now);
-        if siblings.may_be_overloaded() {
-            registry.expect_overload(now, service.as_str());
-        }
-        if let Some(growth) = siblings.unrelieved_growth(now) {
-            registry.confirm_queue(now, service.as_str(), growth);
-        }
-        if siblings.has_capacity_returned() {
-            registry.end_overload(&mut context, service.as_str());
         }
     }
 

@@ -1,10 +1,9 @@
 //! The latency of a service's healthy instances: when a call is slow, and whether they can carry the calls of the others.
 //!
 //! If they cannot, avoiding a sick instance would make every call time out in their queues. A proportional-integral
-//! controller finds the least *relief* that keeps their latency near its usual value. It first returns calls to the sick
-//! instances that still answer (the *floor*). Then a share of the calls ignores all weights (the *spread*). That only
-//! sheds load, so it needs a latency that keeps growing (`delay`). Beside a dead instance, a guard rejects the excess instead.
-//! Without a guard, the dead instance gets its part of the spread, but only once the queue is *harmful*.
+//! controller finds the least help that keeps their latency near its usual value. It first raises the *floor*, which returns
+//! calls to the sick instances that still answer. Beyond that, a share of the calls is the *excess*. Moving that only sheds
+//! load, so it needs a latency that keeps growing (`delay`). `relief` decides where it goes.
 //!
 //! A gradual slowdown grows too. So relief is on trial until the latency is back: if a queue would have drained by now, it
 //! is withdrawn, and the higher latency is accepted.
@@ -29,15 +28,24 @@ pub(super) struct Load {
     accepted: Duration,
     delay: Option<Delay>,
     trial: Option<Trial>,
-    /// Whether the latency has grown since the relief was last at most 1.
-    is_queue: bool,
-    /// Whether that queue has grown steeply, become long, or made a call time out.
-    is_queue_harmful: bool,
+    queue: Queue,
     /// Whether the latency has risen beyond chance since the relief began. Only views depend on it.
     has_risen: bool,
     /// The excess latency at the last review, as a part of the tolerated one.
     error: f64,
     integral: f64,
+}
+
+/// Whether the latency has grown since there was last no excess.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) enum Queue {
+    #[default]
+    None,
+    Growing,
+    /// It has grown steeply, become long, or made a call time out.
+    Harmful,
+    /// A trial has just refuted a harmful one. It is harmful again if the next review still finds it.
+    Refuted,
 }
 
 /// Relief that has not yet lowered the latency.
@@ -51,8 +59,8 @@ struct Trial {
 }
 
 impl Load {
-    pub(super) fn is_queue_harmful(&self) -> bool {
-        self.is_queue_harmful
+    pub(super) fn queue(&self) -> Queue {
+        self.queue
     }
 
     pub(super) fn has_risen(&self) -> bool {
@@ -61,14 +69,14 @@ impl Load {
 
     /// Records that a call to a healthy instance has failed after a long wait.
     pub(super) fn record_timeout(&mut self) {
-        self.is_queue_harmful = self.is_queue;
+        self.queue = if self.is_queue() { Queue::Harmful } else { Queue::None };
     }
 
     /// Begins a trial of the full relief at once, because a proxy's report shows a queue.
     pub(super) fn assume_queue(&mut self) {
         if self.is_delayed(self.percentile(2, 0)) {
             self.trial = Some(Trial { age: Duration::ZERO, ..self.trial_or_new() });
-            (self.is_queue, self.is_queue_harmful, self.integral) = (true, true, 2.0);
+            (self.queue, self.integral) = (Queue::Harmful, FULL_EXCESS);
         }
     }
 
@@ -83,20 +91,21 @@ impl Load {
 
     /// Stops spreading. An instance with a backlog then gets fewer calls than the others, because it is busier.
     pub(super) fn end_queue(&mut self) {
-        (self.delay, self.is_queue, self.is_queue_harmful) = Default::default();
+        (self.delay, self.queue) = Default::default();
     }
 
     pub(super) fn slow_after(&self) -> Option<Duration> {
         self.slow_after
     }
 
-    pub(super) fn spread(&self) -> f64 {
-        if self.is_queue { (self.relief() - 1.0).max(0.0) } else { 0.0 }
+    /// The share of the calls that the instances which answer cannot carry.
+    pub(super) fn excess(&self) -> f64 {
+        if self.is_queue() { (self.output() - FULL_FLOOR).max(0.0) } else { 0.0 }
     }
 
     /// The lowest weight of an instance that still answers.
     pub(super) fn floor(&self) -> f64 {
-        self.relief().min(1.0)
+        self.output().min(FULL_FLOOR)
     }
 
     /// Whether an answer may have waited in a queue.
@@ -115,9 +124,8 @@ impl Load {
         self.delay.is_some_and(|delay| self.percentile(RUN / 2, 0) > delay.steeply_grown(now) + JITTER)
     }
 
-    /// How the latency has grown, if load must be shed for that.
-    pub(super) fn growth(&self, now: MonoTime) -> Option<Growth> {
-        (self.spread() > 0.0).then(|| if self.has_grown_steeply(now) { Growth::Steep } else { Growth::Gradual })
+    pub(super) fn growth(&self, now: MonoTime) -> Growth {
+        if self.has_grown_steeply(now) { Growth::Steep } else { Growth::Gradual }
     }
 
     pub(super) fn record(&mut self, now: MonoTime, instance: &Instance, took: Duration) {
@@ -142,13 +150,13 @@ impl Load {
         reduced: &BTreeMap<Instance, Weight>,
         do_peers_see_queue: bool,
     ) {
-        let Some(usual) = self.usual.filter(|_| !reduced.is_empty() || self.relief() > 0.0) else {
+        let Some(usual) = self.usual.filter(|_| !reduced.is_empty() || self.output() > 0.0) else {
             self.usual = (self.latest.len() > RUN).then(|| self.percentile(KEPT, 90)).or(self.usual);
-            (self.accepted, self.trial, self.is_queue, self.is_queue_harmful) = Default::default();
+            (self.accepted, self.trial, self.queue) = Default::default();
             return;
         };
         // The answers that have reduced a weight start no relief. Once there is a queue, it may reduce any weight.
-        if self.relief() == 0.0 {
+        if self.output() == 0.0 {
             self.latest.retain(|(instance, _)| !reduced.contains_key(instance));
         }
         self.accepted = self.accepted.min(self.percentile(RECENT, 100));
@@ -156,16 +164,21 @@ impl Load {
         // A queue delays even the faster of two answers. By chance, both exceed the usual latency once in 100 times.
         let present = self.percentile(2, 0);
         let error = (present.div_duration_f64(tolerated) - 1.0).min(1.0);
-        let was_queue = self.is_queue;
-        let is_steep = self.has_grown_steeply(now);
-        self.is_queue =
-            is_steep || self.has_grown() || do_peers_see_queue && error > 0.0 || was_queue && self.integral > 1.0;
-        let is_long = present > tolerated && self.is_long(present);
-        self.is_queue_harmful = self.is_queue && (self.is_queue_harmful || is_long || is_steep);
+        let (was_queue, is_steep) = (self.is_queue(), self.has_grown_steeply(now));
+        let is_queue = is_steep
+            || self.has_grown()
+            || do_peers_see_queue && error > 0.0
+            || was_queue && self.integral > FULL_FLOOR;
+        self.queue = match self.queue {
+            _ if !is_queue => Queue::None,
+            Queue::Harmful | Queue::Refuted => Queue::Harmful,
+            _ if is_steep || present > tolerated && self.is_long(present) => Queue::Harmful,
+            _ => Queue::Growing,
+        };
 
         let last = self.trial_or_new();
-        let is_full = self.relief() >= if self.is_queue { 2.0 } else { 1.0 };
-        let age = if is_full && self.is_queue == was_queue { last.age + elapsed } else { Duration::ZERO };
+        let is_full = self.output() >= if is_queue { FULL_EXCESS } else { FULL_FLOOR };
+        let age = if is_full && is_queue == was_queue { last.age + elapsed } else { Duration::ZERO };
         let excess = present.saturating_sub(tolerated).max(last.excess);
         self.trial = (present.max(self.percentile(RECENT, 50)) > tolerated).then_some(Trial { age, excess, ..last });
         match self.trial {
@@ -173,34 +186,41 @@ impl Load {
             _ => self.follow(elapsed, error),
         }
         // By chance, a tenth of the answers exceed the usual latency, but hardly ever half of them.
-        let is_risen = self.is_queue || self.latest.len() >= RECENT && self.percentile(RECENT, 50) > tolerated;
-        self.has_risen = self.relief() > 0.0 && (self.has_risen || is_risen);
+        let is_risen = self.is_queue() || self.latest.len() >= RECENT && self.percentile(RECENT, 50) > tolerated;
+        self.has_risen = self.output() > 0.0 && (self.has_risen || is_risen);
     }
 
     fn trial_or_new(&self) -> Trial {
         self.trial.unwrap_or(Trial { integral_before: self.integral, ..Trial::default() })
     }
 
-    /// Up to 1 it is the floor, and the rest is the spread.
-    fn relief(&self) -> f64 {
-        (self.integral + 2.0 * self.error.max(0.0)).min(2.0)
+    fn is_queue(&self) -> bool {
+        matches!(self.queue, Queue::Growing | Queue::Harmful)
+    }
+
+    fn output(&self) -> f64 {
+        (self.integral + 2.0 * self.error.max(0.0)).min(FULL_EXCESS)
     }
 
     fn follow(&mut self, elapsed: Duration, error: f64) {
         let time = if error > 0.0 { RISE_TIME } else { FALL_TIME };
         // One late batch of answers does not show that they were late all along.
         let lasting = error.min(std::mem::replace(&mut self.error, error).max(0.0));
-        self.integral = (self.integral + lasting * elapsed.div_duration_f64(time)).clamp(0.0, 2.0);
+        self.integral = (self.integral + lasting * elapsed.div_duration_f64(time)).clamp(0.0, FULL_EXCESS);
     }
 
     fn withdraw(&mut self, trial: Trial) {
         self.accepted = self.percentile(RECENT, 90);
         // Without a spread, the trial has not refuted a queue that grows slowly.
-        if let Some(delay) = self.delay.as_mut().filter(|_| self.is_queue) {
+        if self.is_queue()
+            && let Some(delay) = &mut self.delay
+        {
             delay.accept(self.accepted);
         }
         (self.trial, self.error, self.integral) = (None, 0.0, trial.integral_before);
-        self.is_queue &= self.integral > 1.0;
+        if self.integral <= FULL_FLOOR {
+            self.queue = if self.queue == Queue::Harmful { Queue::Refuted } else { Queue::None };
+        }
     }
 
     fn percentile(&self, answers: usize, percent: usize) -> Duration {
@@ -219,6 +239,10 @@ fn percentile(mut values: Vec<Duration>, percent: usize) -> Option<Duration> {
     let index = values.len().checked_sub(1)? * percent / 100;
     Some(*values.select_nth_unstable(index).1)
 }
+
+/// The controller's output at which the floor is the full weight, and at which all calls are the excess.
+const FULL_FLOOR: f64 = 1.0;
+const FULL_EXCESS: f64 = 2.0;
 
 /// The answers that show the usual latency, and the present one.
 const KEPT: usize = 128;

@@ -8,6 +8,7 @@ use super::evidence::{AUDIENCE_MAX, Counts, Evidence, Instance, InstanceEvidence
 use super::load::Load;
 use super::outliers::Outliers;
 use super::record::{Observation, Record};
+use super::relief::{Relief, Sick};
 use super::shortage::Shortage;
 use super::weight::{Comparison, Condition, EXCESS_MAX, Weight};
 use crate::backlog::Growth;
@@ -24,8 +25,7 @@ pub struct Siblings {
     load: Load,
     /// Whether the service's overload control can reject the calls that the healthy instances cannot carry.
     pub can_reject: bool,
-    /// Whether it must, because a sick instance would not serve them either.
-    must_reject: bool,
+    relief: Relief,
     /// Whether calls that still hang at an instance have taken too many of the callers' workers.
     are_workers_short: bool,
     shortage: Shortage,
@@ -67,7 +67,7 @@ impl Siblings {
     pub fn is_needed(&self, instance: &str) -> bool {
         self.weights.get(instance).is_some_and(|of| {
             self.load.has_risen()
-                && (self.spread() > 0.0 || !of.is_failing && self.load.floor() >= of.weight.max(FLOOR_SHOWN))
+                && (self.spread() > 0.0 || !of.is_failing && self.relief.floor() >= of.weight.max(FLOOR_SHOWN))
         })
     }
 
@@ -105,34 +105,28 @@ impl Siblings {
 
     /// The share of calls that go to a random instance, because the healthy ones cannot carry them.
     pub fn spread(&self) -> f64 {
-        if self.must_reject || self.has_failing() && !self.load.is_queue_harmful() {
-            0.0
-        } else if self.weights.is_empty() && self.ignoring().next().is_some() {
+        match self.relief {
+            Relief::Reject { .. } => 0.0,
             // Quick answers would make that instance the least busy one.
-            1.0
-        } else {
-            self.load.spread()
+            _ if self.weights.is_empty() && self.ignoring().next().is_some() => 1.0,
+            Relief::Spread { share, .. } => share,
+            Relief::None | Relief::Floor(_) => 0.0,
         }
     }
 
     /// How the latency of the healthy instances grows, if only rejections can relieve them.
     pub fn unrelieved_growth(&self, now: MonoTime) -> Option<Growth> {
-        self.load.growth(now).filter(|_| self.must_reject)
+        matches!(self.relief, Relief::Reject { has_excess: true, .. }).then(|| self.load.growth(now))
     }
 
     /// Whether the healthy instances are far slower than usual, and only rejections can relieve them.
     pub fn may_be_overloaded(&self) -> bool {
-        self.must_reject && self.load.is_far_slower()
+        self.relief.rejects() && self.load.is_far_slower()
     }
 
     /// Whether the latest review has found that the dead instances answer again.
     pub fn has_capacity_returned(&self) -> bool {
         self.shortage.has_just_ended
-    }
-
-    /// The weight that instances keep to relieve the healthy ones, while they still answer.
-    pub fn floor(&self) -> f64 {
-        self.load.floor()
     }
 
     /// Whether calls are spread because instances are dead.
@@ -143,8 +137,8 @@ impl Siblings {
     /// The weight that an instance gets in spite of its own open breaker, because the others cannot carry its calls.
     pub fn needed_weight(&self, instance: &str) -> f64 {
         match self.records.get(instance) {
-            Some(record) if !record.is_unanswered() => self.load.floor(),
-            _ if self.load.is_queue_harmful() => self.spread(),
+            Some(record) if !record.is_unanswered() => self.relief.floor(),
+            _ if matches!(self.relief, Relief::Spread { is_harmful: true, .. }) => self.spread(),
             _ => 0.0,
         }
     }
@@ -162,8 +156,9 @@ impl Siblings {
             && backlog.is_some_and(|backlog| do_means_show_queue(record.latencies(), backlog));
         // While a sibling still answers, this instance may have died in a slowdown.
         let do_all_overflow = self.overflows(instance) && record.answered_at >= self.answered_at;
-        if (grows || do_all_overflow) && (!self.weights.is_empty() || self.load.floor() > 0.0) {
+        if (grows || do_all_overflow) && (!self.weights.is_empty() || self.relief.floor() > 0.0) {
             self.load.assume_queue();
+            self.derive_relief(self.relief.rejects());
         }
     }
 
@@ -203,6 +198,7 @@ impl Siblings {
         }
         if observation == (Observation::Failed { was_overdue: true }) && !self.weights.contains_key(instance) {
             self.load.record_timeout();
+            self.derive_relief(self.relief.rejects());
         }
         let InstanceEvidence { counts: own, run } = self.own.listed.entry(Instance::clone(&name)).or_default();
         *own = match observation {
@@ -296,7 +292,16 @@ impl Siblings {
         }
         self.are_workers_short &=
             self.can_reject && !self.shortage.has_just_ended && self.records.values().any(Record::holds_calls);
-        self.must_reject = self.are_workers_short || self.can_reject && has_dead;
+        self.derive_relief(self.are_workers_short || self.can_reject && has_dead);
+    }
+
+    fn derive_relief(&mut self, is_rejecting: bool) {
+        let sick = match (is_rejecting, self.has_failing()) {
+            (true, _) => Sick::AreSpared,
+            (false, true) => Sick::Fail,
+            (false, false) => Sick::Answer,
+        };
+        self.relief = Relief::of(&self.load, sick);
     }
 
     /// The runs of peers can add up by chance, so only this host's own calls keep the floor from an instance.
@@ -305,7 +310,7 @@ impl Siblings {
             let is_useless =
                 |own: &Record| of.is_failing && own.is_unanswered() || self.are_workers_short && own.holds_calls();
             if self.records.get(name).is_none_or(|own| own.may_be_back || !is_useless(own)) {
-                of.weight = of.weight.max(self.load.floor());
+                of.weight = of.weight.max(self.relief.floor());
             }
         }
     }
