@@ -25,6 +25,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use crate::name::{HostId, ServiceName};
+use crate::outcome::Call;
 use crate::services::Services;
 use crate::time::MonoTime;
 pub use evidence::{AUDIENCE_MAX, Counts, Evidence, Instance, InstanceEvidence, LISTED_MAX};
@@ -77,6 +78,11 @@ impl Instances {
         } else {
             self.limited_at = Some(now);
         }
+    }
+
+    /// Keeps the kind of a call that was just recorded as failed, for the views.
+    pub fn note_failure(&mut self, service: &str, instance: &str, call: &Call) {
+        self.outliers_mut(service).into_iter().for_each(|outliers| outliers.runs.note_kind(instance, call));
     }
 
     /// Takes a peer's evidence, if this host balances the service too.

@@ -18,6 +18,7 @@ mod stats;
 mod symptoms;
 
 pub use failing_period::FailingPeriod;
+pub(crate) use first_failure::kind_of;
 pub use first_failure::{Failures, FirstFailure, KindFailures, OutageFailures};
 pub use incident::{Cost, Finding, Incident, ShadowCost, Symptom, Trigger};
 pub use ledger::{HostState, IncidentsOf, Ledger};

@@ -30,15 +30,16 @@ impl Driver {
         self.instances.record_guard(now, service.as_str(), self.engine.services());
         let policy = self.engine.config.policy_of(&service);
         for InstanceCalls { instance, calls, was_overdue, end } in choices.calls {
-            let seen = match end {
+            let seen = match &end {
                 None => Some(Observation::Overdue),
                 Some(call) if was_overdue && call.outcome == Outcome::Cancelled => Some(Observation::Overtaken),
-                Some(call) => observation_of(&policy, &call, was_overdue),
+                Some(call) => observation_of(&policy, call, was_overdue),
             };
             let Some(seen) = seen.filter(|_| calls > 0 && is_instance(&instance)) else { continue };
             self.instances.record(now, &service, &instance, seen, calls);
-            if matches!(seen, Observation::Failed { .. })
-                && is_weighted(&service, self.engine.services(), &*self.engine.config)
+            let (Observation::Failed { .. }, Some(call)) = (seen, end) else { continue };
+            self.instances.note_failure(service.as_str(), &instance, &call);
+            if is_weighted(&service, self.engine.services(), &*self.engine.config)
                 && self.instances.of(service.as_str()).is_some_and(|of| of.confine_failure(now, &instance))
             {
                 self.engine.registry.expect_instance_failures(now, service.as_str(), calls);

@@ -18,11 +18,10 @@ impl Driver {
         let begun = self.reductions.update(now, service, siblings);
         let (failures, node) = (self.recorder.failures(), &self.engine.identity.node);
         self.reductions.keep_first_failures(now, service.as_str(), |instance| {
-            let run = siblings.outliers.runs.of(instance).filter(|run| run.calls.failed > 0.0)?;
-            let latest = failures.by_kind(service).into_iter().filter(|of| of.counts).max_by_key(|of| of.last);
+            let run = siblings.outliers.runs.of(instance).filter(|run| run.calls().failed > 0.0)?;
             let of_run = FirstFailure {
                 node: run.first_host.as_ref().map_or_else(|| node.clone(), ToString::to_string),
-                kind: latest.filter(|_| run.first_host.is_none()).map(|of| of.kind.clone()),
+                kind: run.first_kind.clone(),
                 ago: now.since(run.began),
             };
             // A partial fault has begun before its latest run.
@@ -46,7 +45,7 @@ impl Driver {
             {
                 tracing::info!(%service, %instance, "instance is no longer an outlier, after {lasted}");
             } else {
-                tracing::info!(%service, %instance, "outlier instance is no longer called, after {lasted}");
+                tracing::info!(%service, %instance, "instance is no longer called, and was an outlier for {lasted}");
             }
         }
     }

@@ -314,7 +314,8 @@ fn source(summary: &Summary<'_>) -> Option<String> {
 /// Names the first known failure, unless the outage is known to be older.
 fn first_failure(summary: &Summary<'_>, uses_digests: bool) -> Option<String> {
     let first = summary.details?.first_failure.as_ref()?;
-    if Some(first.ago_ms) < summary.open_elsewhere_ms() || first.kind.is_none() && !uses_digests {
+    let is_known = first.kind.is_some() || uses_digests || !summary.reduced_instances().is_empty();
+    if Some(first.ago_ms) < summary.open_elsewhere_ms() || !is_known {
         return None;
     }
     let kind = first.kind.as_deref().map(|name| format!(" ({})", kind(name))).unwrap_or_default();

@@ -63,9 +63,9 @@ impl Outliers {
         let Some(recent) = self.own.get(instance) else { return Usage::default() };
         let (calls, usual, is_outlier) = (recent.calls(now), usual(weight), self.contains(instance));
         let fault = recent.fault(now, usual).filter(|of| is_outlier || surprise(of.sample(), usual) > BEYOND_CHANCE);
-        match (fault, self.runs.lasting(now, instance).filter(|run| run.calls.failed > 0.0)) {
+        match (fault, self.runs.lasting(now, instance).filter(|run| run.calls().failed > 0.0)) {
             (Some(fault), _) => Usage { calls, counts: fault.sample(), latency: fault.mean_latency() },
-            (None, Some(run)) => Usage { calls, counts: run.calls, latency: None },
+            (None, Some(run)) => Usage { calls, counts: run.calls(), latency: None },
             (None, None) if is_outlier => Usage { calls, ..Usage::default() },
             (None, None) => Usage { calls, counts: recent.all(now).counts, latency: recent.all(now).mean_latency() },
         }
@@ -73,8 +73,8 @@ impl Outliers {
 
     /// The calls since an instance's fault began, of the hosts that have decided its weight. Peers of 0.2.2 report none.
     pub fn fault(&self, now: MonoTime, instance: &str, weight: &Weight) -> Option<Counts> {
-        if let Some(run) = self.runs.named(instance).filter(|run| run.is_confirmed && run.calls.bad() > 0.0) {
-            return Some(run.calls);
+        if let Some(run) = self.runs.named(instance).filter(|run| run.is_confirmed && run.calls().bad() > 0.0) {
+            return Some(run.calls());
         }
         let own = self.own_fault(now, instance, Some(weight));
         let peers = self.peers.values().filter(|_| weight.hosts > 1 || own.is_none());

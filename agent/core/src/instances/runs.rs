@@ -10,6 +10,8 @@ use std::time::Duration;
 use super::evidence::{AUDIENCE_MAX, Counts, Instance, LISTED_MAX};
 use super::record::{HUNG_AFTER, Observation};
 use crate::name::HostId;
+use crate::outage::kind_of;
+use crate::outcome::Call;
 use crate::time::MonoTime;
 
 /// The latest call of one host to some instances.
@@ -28,6 +30,7 @@ pub struct RunReport {
     pub lasted: Duration,
     /// `None` for the reporting host.
     pub first_host: Option<HostId>,
+    /// Those of the reporting host.
     pub calls: Counts,
     pub is_confirmed: bool,
     pub is_slow: bool,
@@ -51,14 +54,15 @@ pub struct Run {
     pub began: MonoTime,
     /// The host of its first call, or `None` for this one.
     pub first_host: Option<HostId>,
-    pub calls: Counts,
+    /// How this host's first call has failed.
+    pub first_kind: Option<String>,
     /// Whether its calls have stayed bad beyond chance, while a sibling answered.
     pub is_confirmed: bool,
     /// Whether it consists of slow answers.
     pub is_slow: bool,
     latest: MonoTime,
-    /// The hosts that have made its calls, with `None` for this one.
-    hosts: BTreeSet<Option<HostId>>,
+    own: Counts,
+    of_peers: BTreeMap<HostId, Counts>,
     /// Whether any instance answered shortly before its latest call.
     follows_answer: bool,
     is_named: bool,
@@ -92,6 +96,13 @@ impl Runs {
     pub fn due_for_test(&self, now: MonoTime, stagger: f64) -> impl Iterator<Item = &Instance> {
         let pause = move |run: &Run| STAGGER_MAX.mul_f64(stagger) + if run.is_named { TEST_EVERY } else { FIRST_TEST };
         self.runs.iter().filter(move |(_, run)| now.since(run.latest) >= pause(run)).map(|(name, _)| name)
+    }
+
+    /// Notes how a call that was just recorded has failed.
+    pub fn note_kind(&mut self, instance: &str, call: &Call) {
+        if let Some(run) = self.runs.get_mut(instance).filter(|run| run.first_kind.is_none()) {
+            run.first_kind = kind_of(call).map(str::to_owned);
+        }
     }
 
     /// Takes a peer's latest calls.
@@ -141,7 +152,7 @@ impl Runs {
         let Observation::Answered { took, .. } = seen else {
             let run = self.extend(now, name, counts);
             if seen == (Observation::Failed { was_overdue: true }) {
-                run.calls = run.calls.with_overdue_failed(calls.into());
+                run.own = run.own.with_overdue_failed(calls.into());
             }
             run.is_slow &= !matches!(seen, Observation::Failed { .. });
             return;
@@ -182,9 +193,8 @@ impl Runs {
             let usually = if counts.failed > 0.0 { self.usual.failed } else { self.usual.slow };
             (run.chance, run.repeated_at) = (run.chance * usually / self.usual.calls().max(1.0), now);
         }
-        (run.latest, run.calls) = (now, run.calls + counts);
+        (run.latest, run.own) = (now, run.own + counts);
         run.follows_answer = now.since(self.answered_at) < AROUND;
-        run.hosts.insert(None);
         if run.is_known_to_peers {
             self.unshared.insert(Instance::clone(name));
         }
@@ -194,7 +204,7 @@ impl Runs {
     /// Quick failures overtake the last good calls. Such an answer shows no repair, so a test must follow.
     fn end(&mut self, now: MonoTime, name: &Instance, call_began: MonoTime, counts: Counts) {
         let run = self.runs.remove(name);
-        let ended = run.as_ref().filter(|run| !run.is_named).map(|run| run.calls).unwrap_or_default();
+        let ended = run.as_ref().filter(|run| !run.is_named).map(|run| run.own).unwrap_or_default();
         let usual = self.usual + counts + ended;
         (self.usual, self.answered_at) = (usual.times(USUAL_CALLS / usual.calls().max(USUAL_CALLS)), now);
         self.answers.insert(Instance::clone(name), now);
@@ -219,15 +229,13 @@ impl Runs {
         let run = self.runs.entry(name).or_insert_with(|| Run { first_host: Some(first_host.clone()), ..Run::new(at) });
         (run.latest, run.is_known_to_peers) = (run.latest.max(at), true);
         if !has_answered {
-            if run.hosts.len() < AUDIENCE_MAX {
-                run.hosts.insert(Some(host.clone()));
+            if run.of_peers.len() < AUDIENCE_MAX || run.of_peers.contains_key(host) {
+                run.of_peers.insert(host.clone(), report.calls);
             }
             if began < run.began {
                 (run.began, run.first_host) = (began, Some(first_host));
             }
-            if report.calls.bad() > run.calls.bad() {
-                (run.calls, run.is_slow) = (report.calls, report.is_slow);
-            }
+            run.is_slow = if at >= run.latest { report.is_slow } else { run.is_slow };
             (run.is_named, run.is_confirmed) = (true, run.is_confirmed || report.is_confirmed);
         }
     }
@@ -235,7 +243,7 @@ impl Runs {
     fn latest_call(&self, now: MonoTime, name: Instance) -> Option<(Instance, LatestCall)> {
         let call = match self.runs.get(&name) {
             Some(Run { is_named: false, .. }) => return None,
-            Some(&Run { began, latest, ref first_host, calls, is_confirmed, is_slow, .. }) => {
+            Some(&Run { began, latest, ref first_host, own: calls, is_confirmed, is_slow, .. }) => {
                 let (lasted, first_host) = (latest.since(began), first_host.clone());
                 let report = RunReport { lasted, first_host, calls, is_confirmed, is_slow };
                 LatestCall { ago: now.since(latest), run: Some(report) }
@@ -247,8 +255,13 @@ impl Runs {
 }
 
 impl Run {
+    /// Those of all hosts.
+    pub fn calls(&self) -> Counts {
+        self.of_peers.values().copied().sum::<Counts>() + self.own
+    }
+
     pub(super) fn hosts(&self) -> u32 {
-        self.hosts.len().max(1) as u32
+        (self.of_peers.len() as u32 + u32::from(self.own.calls() > 0.0)).max(1)
     }
 
     fn new(at: MonoTime) -> Self {

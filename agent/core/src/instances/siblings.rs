@@ -57,7 +57,7 @@ impl Siblings {
         let is_unanswered = run.is_some_and(|run| run.is_confirmed && !run.is_slow);
         let weight =
             self.weights.get(instance).copied().filter(|_| self.outliers.contains(instance)).or_else(|| {
-                let (calls, siblings) = (run?.calls, self.own.total(|name| !self.outliers.contains(name)));
+                let (calls, siblings) = (run?.calls(), self.own.total(|name| !self.outliers.contains(name)));
                 Some(Weight { weight: 1.0, is_failing: false, calls, siblings, hosts: run?.hosts() })
             })?;
         Some(Weight { is_failing: weight.is_failing || is_unanswered, ..weight })

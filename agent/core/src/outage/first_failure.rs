@@ -317,7 +317,7 @@ impl ServiceFailures {
 }
 
 /// The kind of a failed call, or its outcome if the application gave no kind.
-fn kind_of(call: &Call) -> Option<&str> {
+pub(crate) fn kind_of(call: &Call) -> Option<&str> {
     let said = call.kind.as_ref().map(Kind::as_str);
     match call.outcome {
         // An excused pool timeout is listed, although it does not count.

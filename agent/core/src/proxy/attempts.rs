@@ -28,6 +28,9 @@ impl ProxyHandler<'_> {
             && let Some((seen, calls)) = self.observation(&service, attempts)
         {
             self.breakers.instances_mut().record(now, &service, instance, seen, calls);
+            if matches!(seen, Observation::Failed { .. }) {
+                self.breakers.instances_mut().note_failure(service.as_str(), instance, &attempts.call);
+            }
             self.breakers.instances_mut().look_for_queue(service.as_str(), instance, attempts.timing.backlog);
             if let Some(outliers) = self.breakers.instances_mut().outliers_mut(service.as_str()) {
                 outliers.count(now, instance, attempts.calls - calls);

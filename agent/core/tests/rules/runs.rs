@@ -152,6 +152,19 @@ fn an_answer_to_a_call_that_began_before_the_failure_still_leaves_a_test() {
 }
 
 #[test]
+fn calls_that_hang_on_several_hosts_count_as_failed_once_they_time_out() {
+    let mut cluster = Cluster::new(2, 1);
+    cluster.run(25, |_, pod, _| pod == 0);
+    for seen in [Observation::Overdue, Observation::Failed { was_overdue: true }] {
+        let now = cluster.now(0);
+        cluster.hosts.iter_mut().for_each(|host| host.siblings.record(now, "0", seen, 1));
+        cluster.run(2, |_, _, _| false);
+    }
+    let calls: Vec<_> = cluster.hosts.iter().map(|host| host.siblings.outliers.runs.of("0").unwrap().calls()).collect();
+    assert!(calls[0] == calls[1] && calls[0].slow == 0.0 && calls[0].failed >= 4.0, "{calls:?}");
+}
+
+#[test]
 fn a_test_that_hangs_names_the_pod_before_its_timeout() {
     let mut siblings = Siblings::new(MonoTime::START);
     let mut named = (0..30).map(|second| {

@@ -97,6 +97,19 @@ fn a_broken_instance_is_tested_and_stays_in_view_until_it_answers() {
 }
 
 #[test]
+fn an_outlier_that_refuses_connections_has_that_as_its_first_failure() {
+    let mut stand = Stand::new();
+    let client = stand.connect(Some(USER));
+    stand.lines(&client, &["report payments  timeout 1000"], false);
+    for _ in 0..3 {
+        stand.tests_after(&client, 10);
+        stand.lines(&client, &["chosen payments b 1 0 failure  connect"], false);
+    }
+    let text = stand.explained();
+    assert!(text.contains("The first known failure was 20s ago on me (connection"), "{text}");
+}
+
+#[test]
 fn no_test_is_asked_for_in_shadow_mode_or_while_the_service_or_the_instance_is_open() {
     for (policy, forced, tests) in [("", "other", 1), ("enforce: 0%", "other", 0), ("", S, 0), ("", "payments/b", 0)] {
         let mut stand = Stand::with(&format!("circuit_breaker: {{{policy}}}"));

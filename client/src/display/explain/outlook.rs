@@ -66,7 +66,7 @@ impl Outlook {
                 let remedy = if instance.is_needed {
                     ", and check the load of its siblings"
                 } else {
-                    "; its weight returns by itself"
+                    "; its calls return by themselves"
                 };
                 (
                     Some("the instance answers like its siblings"),
