@@ -5,7 +5,8 @@ from pathlib import Path
 from runs import Result, Run, seeds
 
 REPLICAS = seeds("replicas", 40)
-GATE = seeds("systems", 60) + REPLICAS
+# In the last system, a baseline near the timeout must outlast a ramp that has failed.
+GATE = [*seeds("systems", 60), *REPLICAS, Run("systems", 9104)]
 
 # A seed that draws repeatable calls also runs without them.
 UNREPEATABLE = {run: Run("replicas --set callers.all.repeatable=off", run.seed) for run in REPLICAS}

@@ -131,9 +131,10 @@ impl Backlog {
         &self.baseline
     }
 
-    /// See [`Baseline::forget_queue`].
-    pub fn forget_queue(&mut self, now: MonoTime, timeout: Duration) {
-        self.baseline.forget_queue(now, timeout);
+    /// Notes that a trip or an overload begins, with the callers' timeout if one has shown.
+    pub fn note_trouble(&mut self, now: MonoTime, timeout: Option<Duration>) {
+        self.baseline.note_trouble(now);
+        timeout.into_iter().for_each(|timeout| self.baseline.forget_queue(now, timeout));
     }
 
     /// Records calls that begin. `child` is the serial number of the child that they go through, if any.

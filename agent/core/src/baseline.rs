@@ -31,6 +31,8 @@ pub struct Baseline {
     is_restored: bool,
     /// Whether the initial measurement is over. Until then, the sample has all answers, and each is learned at once.
     is_settled: bool,
+    /// Whether trouble has followed the initial measurement so soon that this may have included a queue.
+    is_doubtful: bool,
     sample: Sample,
     /// The consecutive unusual samples, and the time that they cover.
     held: Durations,
@@ -126,6 +128,15 @@ impl Baseline {
 
     pub fn is_settled(&self) -> bool {
         self.is_settled
+    }
+
+    pub fn is_doubtful(&self) -> bool {
+        self.is_doubtful
+    }
+
+    /// Notes that a trip or an overload begins.
+    pub fn note_trouble(&mut self, now: MonoTime) {
+        self.is_doubtful |= self.unchecked_at.is_some_and(|at| now.since(at) < INITIAL);
     }
 
     /// Fewer answers may all be cache hits by chance.
@@ -235,7 +246,7 @@ impl Baseline {
             }
             self.learned.merge(&sample.answers);
             if now.since(self.faded_at) >= HALF_LIFE && self.learned.total() >= MEMORY_MIN {
-                (self.learned, self.faded_at) = (self.learned.halved(), now);
+                (self.learned, self.faded_at, self.is_doubtful) = (self.learned.halved(), now, false);
             }
         }
         self.summarize();

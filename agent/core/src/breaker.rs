@@ -145,6 +145,8 @@ pub enum Grant {
 pub struct BeforeTrip {
     /// Zero if unknown.
     pub misses: Misses,
+    /// Whether those may include a queue, because the trouble began with the first calls.
+    pub is_baseline_doubtful: bool,
     /// Calls per 1,000 s: all, the successes, and all in the last second.
     pub rate: u32,
     pub success_rate: u32,

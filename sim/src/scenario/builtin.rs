@@ -90,7 +90,7 @@ pub const BUILT_IN: &[BuiltIn] = files! {
     "key-rotation" "retry-after" "regional-outage" "global-outage" "cut-link"
     "fan-out" "nested-guards" "quiet-streams" "host-quota" "busy-hosts-fail" "hang-impatient" "cascade" "parallel-hang"
     "climbing-errors" "lasting-overload" "usual-errors" "thin-errors" "two-speeds" "slow-leaf"
-    "tier-errors" "tier-recovery" "job-outage" "job-quota" "fan-out-overload"
+    "tier-errors" "tier-recovery" "job-outage" "job-overload" "job-quota" "fan-out-overload"
     "pages-overload" "pages-surge" "pages-freeze" "pages-cold"
     "half-cut-off" "two-sick-hosts" "join-in-hang" "override-slow-gossip"
     "instance-errors" "instance-slow" "instance-dead" "instance-all-bad" "instance-bad-link" "instance-partition"

@@ -175,7 +175,7 @@ impl Breaker {
         let expected = (now < self.overloaded_until).then(|| start.baseline.max(start.usual.p90) * 8);
         let timeout = self.failures.timeout().filter(|_| self.before.has_overloaded || expected.is_some()).or(expected);
         let ramp = match timeout.filter(|_| start.steps.is_none()) {
-            Some(timeout) => Ramp::begin_after_overload(now, start, timeout),
+            Some(timeout) => Ramp::begin_after_overload(now, start, timeout, self.before.is_baseline_doubtful),
             None => Ramp::begin(now, start),
         };
         self.enter(now, State::Ramping(Box::new(ramp)), reason)

@@ -61,6 +61,10 @@ impl Backlogs {
         self.baseline().map_or_else(|| Misses::of(&self.saved), Baseline::misses)
     }
 
+    pub fn is_baseline_doubtful(&self) -> bool {
+        self.baseline().is_some_and(Baseline::is_doubtful)
+    }
+
     pub fn baseline_to_save(&self) -> Durations {
         self.baseline().map_or_else(|| self.saved.clone(), Baseline::condensed)
     }

@@ -286,14 +286,14 @@ impl Service {
 
     /// Saves what a ramp needs to know of the calls before a trip, because the outage may outlast their statistics.
     pub fn remember_calls(&mut self, now: MonoTime) {
-        if let Some(timeout) = self.breaker.observed_timeout() {
-            self.backlogs.all_mut().for_each(|backlog| backlog.forget_queue(now, timeout));
-        }
+        let timeout = self.breaker.observed_timeout();
+        self.backlogs.all_mut().for_each(|backlog| backlog.note_trouble(now, timeout));
         let spans = self.evidence.spans.counted(now);
         let second = spans[usize::from(index_of(Duration::from_millis(1_024)))];
         let failing = Rate::of(second.failed.into(), second.calls.into());
         self.breaker.before = BeforeTrip {
             misses: self.backlogs.usual_misses().unwrap_or_default(),
+            is_baseline_doubtful: self.backlogs.is_baseline_doubtful(),
             rate: self.evidence.spans.rate(now),
             success_rate: self.evidence.spans.success_rate(now),
             latest_rate: second.calls.saturating_mul(1_000),

@@ -19,10 +19,11 @@ impl Ramp {
         Self { overload: Some(entry), quota_test, drain, is_climbing: false, unloaded, ..Self::begin(now, start) }
     }
 
-    /// Begins after the previous ramp's queue has outgrown this `timeout`. Neither the probes nor a usual latency near
-    /// the timeout can be trusted then, so the drain measures it.
-    pub fn begin_after_overload(now: MonoTime, start: RampStart, timeout: Duration) -> Self {
-        let start = if start.usual.p90 > timeout / 2 {
+    /// Begins after the previous ramp's queue has outgrown this `timeout`. The probes cannot be trusted then, so the drain
+    /// measures the latency. Nor can a usual latency near the timeout, if it `is_doubtful`. Any other must be kept: without
+    /// it, the cache hits of a healthy service would make all its other calls look queued.
+    pub fn begin_after_overload(now: MonoTime, start: RampStart, timeout: Duration, is_doubtful: bool) -> Self {
+        let start = if is_doubtful && start.usual.p90 > timeout / 2 {
             RampStart { usual: UsualLatency::default(), hits: Hits::default(), ..start }
         } else {
             start
