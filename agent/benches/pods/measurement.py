@@ -50,11 +50,11 @@ class Measurement:
     def print_figures(self) -> None:
         served, by_new_pods = self._site.output("pod-*") & self._site.output("caller-*"), self._site.output("pod-new-*")
         self._check(served)
-        print(f"{'requests lost in 1,000':30}" + "".join(f"{trouble:>10}" for trouble in TROUBLES) + "  share of new pods")
+        print(f"{'requests lost in 1,000':30}" + "".join(f"{trouble:>11}" for trouble in TROUBLES) + "  share of new pods")
         for client, variant in product(self._clients, VARIANTS):
             losses = (1 - self._share(served, name_of(client, variant, trouble), 0, DURATION) for trouble in TROUBLES)
             moved = self._share(by_new_pods, name_of(client, variant, "scale-up"), DURATION - SETTLED, DURATION)
-            print(f"{client:19}{variant:11}" + "".join(f"{1000 * loss:10.0f}" for loss in losses) + f"{moved:19.0%}")
+            print(f"{client:19}{variant:11}" + "".join(f"{1000 * loss:11.0f}" for loss in losses) + f"{moved:19.0%}")
 
     def _start(self) -> Events:
         for trouble, events_of in TROUBLES.items():
