@@ -1,6 +1,6 @@
-//! The README's first page: what it installs is there, and its first walk, command by command, prints what it says.
+//! What the README installs is there, and the manual's walk through a trip, command by command, prints what it says.
 //!
-//! The commands of the walk and what must follow are read from the README itself. Three things differ from a reader's terminal: the
+//! The commands of the walk and what must follow are read from the page itself. Three things differ from a reader's terminal: the
 //! file that is missing at first lies in the test's directory, the breaker is Open for two seconds, and where the reader
 //! sleeps for half a minute the test waits until the breaker is HalfOpen. Times, and where lines end, are not compared.
 
@@ -23,8 +23,8 @@ fn readme() -> String {
 }
 
 fn walk() -> Vec<Step> {
-    let readme = readme();
-    let section = readme.split("\n## ").find(|section| section.starts_with("Quick start")).expect("it has a walk");
+    let page = std::fs::read_to_string(root().join("agent/docs/commands.md")).expect("there is a page on commands");
+    let section = page.split("\n## ").find(|section| section.starts_with("Watch a breaker trip")).expect("it has a walk");
     let blocks = section.split("```").skip(1).step_by(2);
     let mut steps: Vec<Step> = Vec::new();
     for line in blocks.filter(|block| block.contains("\n$ ")).flat_map(|block| block.lines().skip(1)) {
@@ -58,7 +58,7 @@ fn plain(line: &str) -> String {
     line.split_whitespace().map(word).collect::<Vec<_>>().join(" ")
 }
 
-/// What the README says, line by line; a line in parentheses stands for repeats of the one before.
+/// What the page says, line by line; a line in parentheses stands for repeats of the one before.
 fn agrees(step: &Step, printed: &str, file: &Path) {
     let here = |line: &str| plain(&line.replace("/tmp/demo.txt", &file.display().to_string()));
     let mut expected: Vec<String> = Vec::new();
@@ -84,11 +84,11 @@ fn agrees(step: &Step, printed: &str, file: &Path) {
 }
 
 #[test]
-fn the_walk_gives_what_the_readme_says() {
+fn the_walk_gives_what_the_manual_says() {
     let agent = Plan::new("web-07", &policy("recovery_timeout: 5s")).flags(&["--gossip-listen", "127.0.0.1:0"]).start();
     let file = agent.plan().folder().join("demo.txt");
     let steps = walk();
-    assert!(steps.len() >= 6, "the README's walk has {} commands", steps.len());
+    assert!(steps.len() >= 6, "the walk has {} commands", steps.len());
     for step in &steps {
         let command = step.command.replace("/tmp/demo.txt", &file.display().to_string());
         let (command, waits) = match command.split_once("; sleep ") {
@@ -125,7 +125,7 @@ fn what_the_readme_installs_is_there() {
         packages.iter().find(is_there).and_then(|package| package["name"].as_str()).expect(folder)
     };
     let installed: Vec<&str> = folders.map(name_in).collect();
-    assert_eq!(installed, ["breaker-agent", "breaker-client", "breaker-sim"]);
+    assert_eq!(installed, ["breaker-agent", "breaker-client"]);
     for name in installed {
         let targets = package(name)["targets"].as_array().expect("it has targets");
         assert!(targets.iter().any(|target| target["kind"][0] == "bin"), "{name} has no program");

@@ -1,4 +1,4 @@
-//! The README's walk: a command that really fails opens its breaker, and one that succeeds closes it again.
+//! The manual's walk: a command that really fails opens its breaker, and one that succeeds closes it again.
 
 use std::time::{Duration, Instant};
 
