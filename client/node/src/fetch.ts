@@ -12,11 +12,12 @@ import { Hops } from "./http/hops";
 import { copyIfRepeatable, RequestPlan, type Transmit } from "./http/repeatable";
 import { headerOf, type Input, requestIn, snapshot, urlOf, withOptions } from "./http/request";
 import { observeStream } from "./http/stream-body";
+import { serviceNamer } from "./http/target";
 import { Upload } from "./http/upload";
 import { globalFetchFor, guessMistake } from "./outcome/deprecated";
 import { attributeToCaller, outcomeOfTransfer } from "./outcome/errors";
 import { acceptsStream, CALLERS_ACT, header, isStream, outcomeOfStatus, SUCCESS } from "./outcome/outcome";
-import { RejectedError } from "./outcome/rejected";
+import { refusalOf, RejectedError } from "./outcome/rejected";
 import { runRepeatable } from "./repeat/call";
 import { rememberJob } from "./retries";
 import { checkedWait, isJob, type WaitOptions } from "./wait-option";
@@ -111,11 +112,7 @@ export function guardFetch(client: Client, options: FetchOptions = {}): GuardedF
   const isRepeatable = options.repeatable === true;
   const balance = options.balance || isRepeatable;
   const balancing = balance ? new BalancingAdapter(client.agent, balance) : undefined;
-  const nameOf = (url: URL): string => {
-    const host = url.host || "localhost";
-    const isName = (value: unknown): value is string => typeof value === "string";
-    return client.agent.log.checked("name", host, () => options.name?.(url), isName) ?? host;
-  };
+  const nameOf = serviceNamer(client.agent.log, options);
   const guarded: typeof fetch = async (input, init) => {
     const url = urlOf(input);
     if (!url) return send(input, init);
@@ -137,7 +134,7 @@ export function guardFetch(client: Client, options: FetchOptions = {}): GuardedF
       permit.report(CALLERS_ACT);
       if (!(error instanceof RejectedError)) throw error;
       announceRejection();
-      throw options.rejectAsNetworkError ? networkError(error) : error;
+      throw options.rejectAsNetworkError ? new TypeError("fetch failed", { cause: refusalOf(error) }) : error;
     }
     // A signal of another implementation cannot be combined with that of the policy or of an attempt.
     const hasForeignSignal = signal && !caller;
@@ -165,17 +162,6 @@ export function guardFetch(client: Client, options: FetchOptions = {}): GuardedF
   };
   const send = options.fetch ?? globalFetchFor(guarded, client.agent.log);
   return guarded;
-}
-
-function networkError(rejection: RejectedError): TypeError {
-  const refusal = Object.assign(new RejectedError(rejection), {
-    // The OpenAI SDK drops a cause whose message mentions a timeout, as a reason may.
-    message: "connect ECONNREFUSED: a circuit breaker has rejected the call",
-    code: "ECONNREFUSED",
-    syscall: "connect",
-    cause: rejection,
-  });
-  return new TypeError("fetch failed", { cause: refusal });
 }
 
 async function exchange(

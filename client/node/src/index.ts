@@ -1,5 +1,6 @@
 // Guards calls with the circuit breakers of the host's breakerd agent.
 
+export { type AgentOptions, guardAgent } from "./agent";
 export { Client, type ClientOptions, type Counters, type ServiceOptions } from "./client";
 export { outcomeOfError, rejectionOf } from "./outcome/errors";
 export type { BreakerEvent, State } from "./events";

@@ -7,6 +7,7 @@ import http from "node:http";
 import http2 from "node:http2";
 import https from "node:https";
 import net from "node:net";
+import { performance } from "node:perf_hooks";
 
 import { guardFetch } from "breakerd";
 
@@ -38,7 +39,7 @@ export async function startPods(context, protocol, count, agentOptions) {
     response.writeHead(Number(request.url.slice(1)) || site.pods[index].status).end(String(index));
   for (let index = 0; index < count; index++) {
     const server = SERVERS[protocol]((request, response) => site.handle(request, response, index));
-    const pod = { status: 200, isFrozen: false };
+    const pod = { server, status: 200, isFrozen: false };
     pod.listener = net.createServer({ noDelay: true }, (socket) => {
       site.sockets.push(socket.on("error", () => {}));
       if (pod.isFrozen) socket.resume();
@@ -90,4 +91,10 @@ export function setGlobal(context, dispatcher) {
   const before = Object.fromEntries(keys.map((key) => [key, globalThis[key]]));
   undici.setGlobalDispatcher(dispatcher);
   context.after(() => Object.assign(globalThis, before));
+}
+
+export function stopClock(context) {
+  let now = Math.ceil(performance.now());
+  context.mock.method(performance, "now", () => now);
+  return (ms) => (now += ms);
 }

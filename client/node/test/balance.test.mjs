@@ -9,11 +9,10 @@ import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import http from "node:http";
 import net from "node:net";
 import { tmpdir } from "node:os";
-import { performance } from "node:perf_hooks";
 import { test } from "node:test";
 import { promisify } from "node:util";
 
-import { PEM, setGlobal, startPods, TLS, undici } from "./balance-support.mjs";
+import { PEM, setGlobal, startPods, stopClock, TLS, undici } from "./balance-support.mjs";
 import { until } from "./support.mjs";
 
 const MAJOR = parseInt(process.versions.undici);
@@ -27,12 +26,6 @@ async function repeat(times, call) {
   const results = [];
   while (results.length < times) results.push(await turn().then(() => call()));
   return turn().then(() => results.join(""));
-}
-
-function stopClock(context) {
-  let now = Math.ceil(performance.now());
-  context.mock.method(performance, "now", () => now);
-  return (ms) => (now += ms);
 }
 
 for (const protocol of ["http", "https", "h2"]) {

@@ -6,6 +6,7 @@ import type { Balancer } from "../choose/balancer";
 import { Choice } from "../choose/choice";
 import { type CallersFailures, LastFailure } from "../choose/last-failure";
 import { Offer } from "../choose/offer";
+import type { Outcome } from "../outcome/outcome";
 
 /** An address with less than this share of the best weight is a clear outlier. One bad call too many is not enough. */
 const OUTLIER_SHARE = 0.25;
@@ -15,6 +16,22 @@ const NO_CALLER: CallersFailures = { failed: undefined, next: new LastFailure(0)
 /** Returns any address if all are forced open. */
 export function pickAddress(balancer: Balancer, offered: readonly string[]): string {
   return new Choice(balancer, offered, false, NO_CALLER).entry;
+}
+
+/** Returns the order in which a connection should try the addresses. */
+export function orderByWeight(balancer: Balancer, offered: readonly string[]): string[] {
+  const rest = [...offered];
+  return offered.flatMap(() => rest.splice(rest.indexOf(pickAddress(balancer, rest)), 1));
+}
+
+/** Reports failed attempts to connect, for those of their addresses that are offered. */
+export function reportAt(balancer: Balancer, offered: readonly string[], failures: ReadonlyMap<string, Outcome>): void {
+  for (const [address, outcome] of failures) {
+    if (!offered.includes(address)) continue;
+    const choice = beginAt(balancer, offered, address);
+    choice.record(outcome);
+    choice.end();
+  }
 }
 
 /** Starts a call at an address, which may have left the name's answer. */

@@ -4,7 +4,9 @@ import type { Socket } from "node:net";
 import { performance } from "node:perf_hooks";
 
 import { property } from "../base/shape";
+import type { Balancer } from "../choose/balancer";
 import type { Outcome } from "../outcome/outcome";
+import { standingOf } from "./addresses";
 import type { Dialer } from "./dialer";
 import type { History, Upstream } from "./upstream";
 
@@ -52,6 +54,13 @@ export class HttpConnection {
   retireWithinBudget(): void {
     const now = performance.now();
     if (!this.isRetired(now) && this.user?.upstream.takeToken(now)) this.retire();
+  }
+
+  /** Retires it if its address is forced open, or is an outlier. */
+  review(balancer: Balancer, offered: readonly string[], address: string): void {
+    const standing = offered.length > 1 && standingOf(balancer, offered, address);
+    if (standing === "excluded") this.retire();
+    else if (standing === "outlier") this.retireWithinBudget();
   }
 
   /** Notes the end of a call, and retires the connection after a bad one, within the budget. */

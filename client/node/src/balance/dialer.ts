@@ -7,7 +7,8 @@ import { performance } from "node:perf_hooks";
 import { clearTimeout, setTimeout } from "../base/timers";
 import type { Balancer } from "../choose/balancer";
 import type { Instance } from "../choose/instances";
-import { beginAt, pickAddress } from "./addresses";
+import { authority } from "../http/target";
+import { pickAddress, reportAt } from "./addresses";
 import { type Connected, Race, TIMED_OUT } from "./race";
 import type { Connector, Target } from "./undici";
 import type { Upstream } from "./upstream";
@@ -88,7 +89,7 @@ export class Dialer {
       for (const instance of busy) instance.inFlight--;
       this.family = winner && answer.get(winner.address)?.family;
       this.offered = winner && others.includes(winner.address) ? others : preferred;
-      if (this.offered.length > 1) this.reportFailures(race, balancer());
+      if (this.offered.length > 1) reportAt(balancer(), this.offered, race.failures);
     }
   }
 
@@ -117,15 +118,6 @@ export class Dialer {
       if (other.length > 0 && (!this.family || current.length === 0)) [current, other] = [other, current];
     }
   }
-
-  private reportFailures({ failures }: Race, balancer: Balancer): void {
-    for (const [address, outcome] of failures) {
-      if (!this.offered.includes(address)) continue;
-      const choice = beginAt(balancer, this.offered, address);
-      choice.record(outcome);
-      choice.end();
-    }
-  }
 }
 
 /** Counts an attempt as a call in flight, so that simultaneous connections spread. */
@@ -150,7 +142,7 @@ async function resolve({ hostname, protocol, port }: Target): Promise<Answer> {
   const family = isIP(hostname);
   const found = family ? [{ address: hostname, family }] : await lookup(hostname);
   port ||= protocol === "https:" ? "443" : "80";
-  return new Map(found.map((each) => [`${each.family === 6 ? `[${each.address}]` : each.address}:${port}`, each]));
+  return new Map(found.map((each) => [authority(each.address, port), each]));
 }
 
 /** Asks as `net.connect` does, so that a replacement of `dns.lookup` applies. */

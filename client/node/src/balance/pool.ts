@@ -6,7 +6,6 @@ import type { Socket } from "node:net";
 import { performance } from "node:perf_hooks";
 
 import { clearTimeout, setImmediate, setTimeout } from "../base/timers";
-import { standingOf } from "./addresses";
 import type { BalancedCall } from "./call";
 import { HttpConnection } from "./connection";
 import { Dialer } from "./dialer";
@@ -102,10 +101,8 @@ export class OriginPool {
 
   private review(connection: HttpConnection, call: BalancedCall): void {
     const { offered } = this.dialer;
-    const standing =
-      offered.length > 1 && connection.pooled && standingOf(call.balancer(), offered, connection.pooled.address);
-    if (standing === "excluded" || connection.isRetired(performance.now())) connection.retire();
-    else if (standing === "outlier") connection.retireWithinBudget();
+    if (offered.length > 1 && connection.pooled) connection.review(call.balancer(), offered, connection.pooled.address);
+    if (connection.isRetired(performance.now())) connection.retire();
   }
 
   private add(latestCall: BalancedCall, unused?: Socket): Member {

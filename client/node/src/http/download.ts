@@ -14,7 +14,7 @@ import { Flow } from "./flow";
 /** How much of a body is read before the application asks for it, so that a call ends although it never does. */
 const READ_AHEAD_BYTES = 65_536;
 /** A call ends once the application has stopped reading for this long. */
-const IDLE_READER_MS = 1000;
+export const IDLE_READER_MS = 1000;
 /** Before version 7.21, undici reads an aborted response with an `AbortError` instead of the signal's reason. */
 const HIDES_ABORT_REASON = /^([0-6]|7\.(1?\d|20))\./.test(process.versions.undici ?? "");
 const BODY_METHODS = ["arrayBuffer", "blob", "bytes", "formData", "json", "text"];

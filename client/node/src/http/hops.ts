@@ -7,7 +7,7 @@ import { property } from "../base/shape";
 import { enclosingPermit, type Permit } from "../call/permit";
 import { type Outcome, OWN_FAULT } from "../outcome/outcome";
 
-const REDIRECTS = [301, 302, 303, 307, 308];
+export const REDIRECTS = [301, 302, 303, 307, 308];
 
 const byPermit = new WeakMap<Permit, Hops>();
 const byRequest = new WeakMap<object, Hops>();

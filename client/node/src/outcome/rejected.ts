@@ -34,3 +34,14 @@ export class RejectedError extends Error implements Rejection {
     this.retryAfterMs = rejection.retryAfterMs;
   }
 }
+
+/** Returns a rejection as the error of a refused connection. */
+export function refusalOf(rejection: RejectedError): RejectedError {
+  return Object.assign(new RejectedError(rejection), {
+    // The OpenAI SDK drops a cause whose message mentions a timeout, as a reason may.
+    message: "connect ECONNREFUSED: a circuit breaker has rejected the call",
+    code: "ECONNREFUSED",
+    syscall: "connect",
+    cause: rejection,
+  });
+}

@@ -1,0 +1,97 @@
+// A wrapper for Node's `http.Agent` and `https.Agent`. Node passes each request to their method `addRequest`.
+
+import { Agent, type ClientRequest, type ClientRequestArgs } from "node:http";
+import { Socket } from "node:net";
+
+import { AgentSockets } from "./balance/sockets";
+import { hasMethod } from "./base/shape";
+import { setImmediate } from "./base/timers";
+import { waitForPermit } from "./call/limit";
+import { announceRejection } from "./call/permit";
+import type { Client } from "./client";
+import { Exchange } from "./http/exchange";
+import { Redirect } from "./http/redirect";
+import { serviceNamer, urlOfRequest } from "./http/target";
+import { CALLERS_ACT } from "./outcome/outcome";
+import { refusalOf, RejectedError } from "./outcome/rejected";
+import { checkedWait, type WaitOptions } from "./wait-option";
+
+export interface AgentOptions extends WaitOptions {
+  /** Returns the service of a request. The default is its host, with the port unless that is the scheme's default. */
+  readonly name?: (url: URL) => string;
+  /**
+   * Avoids the sick instances behind a name. Connections are retired as with `guardFetch`. If the name has several
+   * addresses, the answer of the agent's or the request's `lookup` is ordered by weight, and Node connects as usual.
+   * A request through a proxy is only guarded, and the first is logged.
+   */
+  readonly balance?: boolean | undefined;
+}
+
+type Pool = Agent & { addRequest(request: ClientRequest, options: ClientRequestArgs): void };
+
+/** An agent may pass a request on to another guarded one. */
+const guarded = new WeakSet<ClientRequest>();
+
+/**
+ * Makes an `http.Agent` or `https.Agent` guard each of its requests, and returns it. Outcomes, streams and the policy's
+ * `timeout` are as with `guardFetch`. That timeout fails a request with the code `ETIMEDOUT`.
+ *
+ * A rejected request fails like a refused connection, with the code `ECONNREFUSED`. `rejectionOf` finds the rejection in
+ * that error, and in the errors that wrap it.
+ *
+ * A request gets its permit before it queues for one of `maxSockets`. A timeout in that queue is a `pool_timeout`.
+ */
+export function guardAgent<A extends Agent>(client: Client, agent: A, options: AgentOptions = {}): A {
+  if (!hasMethod(client, "service")) throw new TypeError("guardAgent needs a Client as its first argument");
+  if (!hasMethod(agent, "addRequest")) throw new TypeError("guardAgent needs an http.Agent as its second argument");
+  const waitMs = checkedWait(options.waitMs);
+  const nameOf = serviceNamer(client.agent.log, options);
+  const sockets = options.balance ? new AgentSockets(client.agent, agent) : undefined;
+  const pool = agent as Agent as Pool;
+  const add = pool.addRequest.bind(pool);
+  pool.addRequest = (request, target) => {
+    const url = request.destroyed || guarded.has(request) ? undefined : urlOfRequest(request, target);
+    if (!url) {
+      add(request, target);
+      return;
+    }
+    guarded.add(request);
+    const service = client.service(nameOf(url));
+    const continued = Redirect.follow(client.agent, service.name, url);
+    const permit = continued ?? service.permit(waitMs);
+    const exchange = new Exchange(request, agent, permit, new Redirect(client.agent, service.name, url));
+    const send = (): void => {
+      // Without a protocol, some agents look for `https.request` on the stack, which a wait for the permit has left.
+      const settings = { ...target, protocol: request.protocol };
+      exchange.begin();
+      add(request, sockets?.route(request, settings, permit, service.name, url) ?? settings);
+    };
+    const fail = (error: unknown): void => {
+      permit.report(CALLERS_ACT);
+      if (error instanceof RejectedError) announceRejection();
+      setImmediate(refuse, request, error instanceof RejectedError ? refusalOf(error) : (error as Error));
+    };
+    try {
+      const acquiring = continued ? undefined : permit.acquire(permit.waitMs > 0 ? exchange.signal : undefined);
+      if (acquiring) waitForPermit(permit, acquiring, exchange.signal).then(send).catch(fail);
+      else send();
+    } catch (error) {
+      if (error instanceof RejectedError) fail(error);
+      else {
+        permit.report(CALLERS_ACT);
+        throw error;
+      }
+    }
+  };
+  return agent;
+}
+
+/** Only an agent can end a request that has no socket. If the caller has destroyed it, Node emits the caller's error. */
+function refuse(request: ClientRequest, error: Error): void {
+  const createConnection = (_: unknown, callback: (error: Error) => void): Socket | undefined => {
+    if (request.destroyed) return new Socket();
+    callback(error);
+    return undefined;
+  };
+  (Object.assign(new Agent(), { createConnection }) as Agent as Pool).addRequest(request, { servername: "" } as object);
+}

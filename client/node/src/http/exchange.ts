@@ -1,0 +1,193 @@
+// Follows one request of `node:http` to its outcome, without reading its response or handling its errors.
+//
+// A response has no event for its arrival in full, and a reader may never come. So this watches the socket's data.
+
+import { errorMonitor } from "node:events";
+import type { Agent, ClientRequest, IncomingMessage } from "node:http";
+import type { Socket } from "node:net";
+
+import { clearTimeout, setTimeout } from "../base/timers";
+import type { Permit } from "../call/permit";
+import type { StreamWatch } from "../call/stream-watch";
+import { outcomeOfAbort, outcomeOfTransfer } from "../outcome/errors";
+import { acceptsStream, CALLERS_ACT, CANCELLED, header, isStream, type Outcome } from "../outcome/outcome";
+import { outcomeOfStatus, OWN_FAULT, SUCCESS, TIMEOUT } from "../outcome/outcome";
+import { IDLE_READER_MS } from "./download";
+import { Flow } from "./flow";
+import type { Redirect } from "./redirect";
+import { beforeResponse } from "./responses";
+
+/** No event shows that an upload has begun to wait for the service. This is well below the time of a stall. */
+const UPLOAD_CHECK_MS = 50;
+const POOL_TIMEOUT: Outcome = { result: "timeout", kind: "pool_timeout" };
+const TRUNCATED: Outcome = { result: "failure", kind: "connection_closed" };
+
+export class Exchange {
+  private readonly flow: Flow;
+  private socket: Socket | undefined;
+  private response: IncomingMessage | undefined;
+  private stream: StreamWatch | undefined;
+  private waiting: AbortController | undefined;
+  private timer: NodeJS.Timeout | undefined;
+  private uploadTimer: NodeJS.Timeout | undefined;
+  /** Whether the socket's own timeout has passed since its latest data. */
+  private isSilent = false;
+  private hasBegun = false;
+  private hasEnded = false;
+
+  constructor(
+    private readonly request: ClientRequest,
+    private readonly pool: Agent,
+    private readonly permit: Permit,
+    private readonly redirect: Redirect,
+  ) {
+    this.flow = new Flow(permit);
+    // A request without a socket emits nothing when it is destroyed, and would keep its permit.
+    const destroy = request.destroy.bind(request);
+    request.destroy = (reason) => {
+      this.waiting?.abort(reason);
+      this.cancel(reason);
+      return destroy(reason);
+    };
+  }
+
+  /** Is aborted when the caller destroys the request. It is costly, so only a call that waits has one. */
+  get signal(): AbortSignal {
+    return (this.waiting ??= new AbortController()).signal;
+  }
+
+  /** Starts to follow a request that has its permit. */
+  begin(): void {
+    const { request } = this;
+    this.hasBegun = true;
+    request.on("socket", this.onSocket.bind(this)).on(errorMonitor, this.onError.bind(this));
+    request.prependListener("close", this.onClose.bind(this));
+    beforeResponse(request, this.onResponse.bind(this));
+    this.waitFor("service");
+  }
+
+  private onSocket(socket: Socket): void {
+    const { request } = this;
+    this.socket = socket.prependListener("timeout", this.onSilence);
+    if (acceptsStream(String(request.getHeader("accept")))) this.permit.expectStream();
+    // Node closes the connection of an upgrade that has no listener.
+    for (const event of ["upgrade", "connect"])
+      if (request.listenerCount(event) > 0) request.prependListener(event, this.onUpgrade.bind(this));
+    if (request.writableEnded) return;
+    const onProgress = (): void => {
+      if (!this.response && !this.hasEnded) this.flow.waitFor("service");
+    };
+    request.on("drain", onProgress).on("finish", onProgress);
+    if (request.hasHeader("expect")) request.once("continue", this.checkUpload.bind(this));
+    else this.checkUpload();
+  }
+
+  private checkUpload(): void {
+    const { request, flow } = this;
+    if (this.response || this.hasEnded) return;
+    const awaitsService = request.writableEnded || request.writableLength > 0 || this.socket?.connecting === true;
+    if (awaitsService !== flow.awaitsService) flow.waitFor(awaitsService ? "service" : "caller");
+    if (!request.writableEnded) this.uploadTimer = setTimeout(this.checkUpload.bind(this), UPLOAD_CHECK_MS).unref();
+  }
+
+  private onUpgrade({ statusCode = 0, headers }: IncomingMessage): void {
+    const outcome = outcomeOfStatus(statusCode, headers);
+    if (outcome === SUCCESS) this.permit.established();
+    this.end(outcome);
+  }
+
+  private onResponse(response: IncomingMessage): void {
+    const { permit } = this;
+    const { statusCode = 0, headers } = (this.response = response);
+    if (this.hasEnded) return;
+    this.flow.waitFor("service");
+    if (this.redirect.offer(permit, response)) {
+      this.release();
+      return;
+    }
+    const outcome = outcomeOfStatus(statusCode, headers);
+    if (outcome !== SUCCESS) permit.report(outcome);
+    else if (isStream(statusCode, header(headers, "content-type"))) {
+      clearTimeout(this.timer);
+      this.stream = permit.watchStream();
+      if (!this.stream) this.release();
+    } else permit.responded();
+    // The parser has not finished the data that brought the headers.
+    process.nextTick(() => {
+      this.onData();
+      if (!this.hasEnded) this.socket?.on("data", this.onData).on("resume", this.onData);
+    });
+  }
+
+  private readonly onData = (): void => {
+    if (this.hasEnded) return;
+    this.isSilent = false;
+    if (this.response?.complete) this.end(SUCCESS);
+    else if (this.stream) this.stream.noteData();
+    else this.waitFor(this.socket?.isPaused() ? "caller" : "service");
+  };
+
+  private readonly onSilence = (): void => {
+    this.isSilent = true;
+  };
+
+  private onError(error: Error): void {
+    if (this.socket && (this.request.destroyed || this.response?.destroyed)) this.cancel(error);
+    else this.end(outcomeOfTransfer(error, this.response ? "connection_closed" : "connect"));
+  }
+
+  private onClose(): void {
+    if (this.socket?.readableEnded && this.response?.complete === false) this.end(TRUNCATED);
+    else this.cancel(undefined);
+  }
+
+  private waitFor(side: "service" | "caller"): void {
+    const { timeoutMs } = this.permit;
+    this.flow.waitFor(side);
+    clearTimeout(this.timer);
+    if (side === "caller") this.timer = setTimeout(this.permit.report.bind(this.permit, SUCCESS), IDLE_READER_MS);
+    else if (timeoutMs > 0) this.timer = setTimeout(this.expire.bind(this), timeoutMs);
+    this.timer?.unref();
+  }
+
+  private expire(): void {
+    const message = `the call exceeded the policy's timeout of ${this.permit.timeoutMs} ms`;
+    const error = Object.assign(new Error(message), { name: "TimeoutError", code: "ETIMEDOUT" });
+    this.cancel(error);
+    this.request.destroy(error);
+  }
+
+  /** Ends a call that this process has cut short. */
+  private cancel(reason: unknown): void {
+    if (this.hasEnded) return;
+    if (this.response?.complete) this.end(SUCCESS);
+    else if (this.stream) this.end(CALLERS_ACT);
+    else this.end(this.interrupted(this.isSilent ? TIMEOUT : outcomeOfAbort(reason)));
+  }
+
+  private interrupted(outcome: Outcome): Outcome {
+    const { request, socket, flow } = this;
+    if (!this.hasBegun) return CANCELLED;
+    if (!socket && Object.values(this.pool.requests).some((queue) => (queue as unknown[]).includes(request)))
+      return outcome === TIMEOUT ? POOL_TIMEOUT : CANCELLED;
+    // A socket gets its port after the name lookup.
+    if (outcome === TIMEOUT && socket?.connecting && !socket.localPort) return OWN_FAULT;
+    const isTransfer = this.response !== undefined || !request.writableEnded;
+    const hasWaited = flow.awaitsService && (outcome === TIMEOUT || flow.isStalled);
+    return isTransfer && !hasWaited ? CALLERS_ACT : outcome;
+  }
+
+  private end(outcome: Outcome): void {
+    if (this.hasEnded) return;
+    this.release();
+    if (this.stream) this.stream.end(outcome === SUCCESS ? "complete" : outcome === CALLERS_ACT ? "closed" : "broken");
+    else this.permit.report(outcome);
+  }
+
+  private release(): void {
+    this.hasEnded = true;
+    clearTimeout(this.timer);
+    clearTimeout(this.uploadTimer);
+    this.socket?.off("timeout", this.onSilence).off("data", this.onData).off("resume", this.onData);
+  }
+}
