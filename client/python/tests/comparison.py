@@ -12,7 +12,7 @@ import threading
 import time
 import warnings
 from collections.abc import Callable, Iterator
-from contextlib import suppress
+from contextlib import contextmanager, suppress
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from typing import Any
 from unittest import mock
@@ -63,6 +63,9 @@ class Handler(BaseHTTPRequestHandler):
         if path == "hang":
             self.rfile.read()
             return
+        if path == "reset":
+            self.close_connection = True
+            return
         chunk = b"e\r\n" + BODY + b"\r\n"
         body = {"gzip": gzip.compress(BODY, mtime=0), "chunks": chunk + b"0\r\n\r\n", "broken-chunks": chunk}.get(path, BODY)
         self.send_response_only(int(path) if path.isdigit() else 200)
@@ -110,6 +113,24 @@ async def cancelled(work: Any, is_ready: asyncio.Event, delay: float = 0) -> boo
     return task.cancelled()
 
 
+@contextmanager
+def reported_results() -> Iterator[list[str]]:
+    """Collects the result of each call that is reported. One entry of a batch can stand for several."""
+    results: list[str] = []
+    fields, entry = session.Session._fields, session.Session._entry
+
+    def note(self: Any, call: Any) -> Any:
+        results.append(RESULTS[call[0]])
+        return fields(self, call)
+
+    def note_repeats(self: Any, path: str, call: Any, repeat: int) -> Any:
+        results.extend([RESULTS[call[0]]] * (repeat - 1))
+        return entry(self, path, call, repeat)
+
+    with mock.patch.multiple(session.Session, _fields=note, _entry=note_repeats):
+        yield results
+
+
 class Comparison(Stage):
     """The agent's breakers stay closed."""
 
@@ -132,11 +153,11 @@ class Comparison(Stage):
         for name, (case, expected) in table.items():
             with self.subTest(name):
                 plain = self.observe(run, case, None)
-                with mock.patch.object(session.Session, "_fields", autospec=True, side_effect=session.Session._fields) as sent:
+                with reported_results() as results:
                     guarded = self.observe(run, case, client)
                     wait_for("a flush", client.flush)
                 self.assertEqual(guarded, plain)
-                self.assertEqual(" ".join(RESULTS[call.args[1][0]] for call in sent.call_args_list), expected, plain)
+                self.assertEqual(" ".join(results), expected, plain)
         self.assertEqual(agent.service("web")["in_flight"], 0)
 
     def observe(self, run: Callable[..., Any], *args: Any) -> object:

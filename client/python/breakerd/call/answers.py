@@ -56,7 +56,7 @@ async def awaited(answer: Awaitable[Any], permit: Permit) -> Any:
         # If an asyncio loop runs, asyncio is already imported. Other event loops get no time-out.
         asyncio = limit is not None and sys.modules.get("asyncio")
         if limit is not None and asyncio and asyncio._get_running_loop() and asyncio.current_task():
-            found = await _within(limit, answer, asyncio)
+            found = await within(limit, answer, asyncio)
         else:
             found = await answer
     except BaseException as error:
@@ -69,7 +69,7 @@ async def awaited(answer: Awaitable[Any], permit: Permit) -> Any:
     return followed(found, permit)
 
 
-async def _within(limit: float, answer: Awaitable[Any], asyncio: Any) -> Any:
+async def within(limit: float, answer: Awaitable[Any], asyncio: Any) -> Any:
     """Awaits in the caller's task and context, which `wait_for` does only since Python 3.12."""
     if hasattr(asyncio, "timeout"):
         async with asyncio.timeout(limit):
@@ -322,6 +322,7 @@ class _StandIn(Proxy):
         if is_download(type(entered)):
             permit._set_resting(True)
             self._progress = Progress(entered.content, permit)
+            self._progress.poll()
 
     @contextmanager
     def _exiting(self, body_error: BaseException | None) -> Iterator[None]:

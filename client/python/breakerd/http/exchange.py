@@ -106,10 +106,14 @@ class Exchange:
         self.permit._set_resting(True)
 
     def _leave_source(self, has_more: bool) -> None:
-        if self.permit._began is not None and self._in_source_since is not None:
-            self.permit._began += monotonic_ns() - self._in_source_since
+        self._resume(self._in_source_since)
         self._in_source_since, self._is_uploading = None, has_more
         self._upload.ask()
+
+    def _resume(self, since: int | None) -> None:
+        """The call waits for the service again. The time since that `monotonic_ns` reading was the caller's."""
+        if self.permit._began is not None and since is not None:
+            self.permit._began += monotonic_ns() - since
         self.permit._set_resting(self._stream is not None and not self._stream.is_prompt)
 
 

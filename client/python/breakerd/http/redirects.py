@@ -19,7 +19,7 @@ from ..permit import UNUSED, Permit
 class Redirect(Reading):
     """The body of a redirect. The call is a success only if no request to the same service follows."""
 
-    __slots__ = ("__weakref__", "_chain", "_is_read", "_pending")
+    __slots__ = ("__weakref__", "_chain", "_is_read", "_pending", "location")
 
     def __init__(self, permit: Permit, took_us: int | None = None) -> None:
         super().__init__(permit, took_us)
@@ -36,6 +36,11 @@ class Redirect(Reading):
         _latest.set(weakref.ref(self))
         # The client may also raise an error instead.
         timer.schedule(self.stop)
+
+    def wait_for(self, location: object, chain: object) -> None:
+        """Like `wait`, for an adapter that recognizes the next request by its `location`, and calls `stop` by itself."""
+        self._chain, self._pending, self.location = chain, [None], location
+        _latest.set(weakref.ref(self))
 
     def stop(self) -> None:
         """Lets the redirect be the call's answer."""
@@ -68,8 +73,10 @@ class Redirect(Reading):
             response = self._pending.pop()
         except IndexError:
             return False
-        self._chain, response.__class__ = None, type(response).__base__
-        del response._breakerd_redirect
+        self._chain = None
+        if response is not None:
+            response.__class__ = type(response).__base__
+            del response._breakerd_redirect
         return True
 
 

@@ -264,7 +264,8 @@ def is_interruption(error: BaseException) -> bool:
 def is_lost_connection(error: BaseException) -> bool:
     """Whether the connection has failed, as opposed to a timeout, a cancellation or an error in decoding."""
     is_of_connection = any(_is_network_error(cause) or isinstance(cause, OSError) for cause in wrapped(error))
-    return is_of_connection and of_error(error)[0] == FAILURE
+    is_cut_off = any(is_of_type(cause, "aiohttp.TransferEncodingError") for cause in wrapped(error))
+    return (is_of_connection or is_cut_off) and of_error(error)[0] == FAILURE
 
 
 def is_callers_deadline(error: BaseException, took_us: int) -> bool:

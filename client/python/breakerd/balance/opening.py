@@ -1,0 +1,70 @@
+"""Orders the addresses of a new connection, for an HTTP client that tries them by itself."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from socket import AF_INET, AF_INET6
+from time import monotonic
+
+from ..choose.instances import InstanceCall
+from ..outcome.outcomes import NOT_MADE, TIMED_OUT, is_interruption, of_error
+from ..outcome.results import FAILURE, SERVICE, Outcome
+from .balancing import Link, Route
+from .dialing import STAGGER
+from .upstreams import Upstream
+
+
+class Opening:
+    """The client does not show its attempts, so only the first address is judged: by whether the connection leads there."""
+
+    def __init__(self, route: Route, upstream: Upstream) -> None:
+        self._route, self._upstream = route, upstream
+        self._answer: Sequence[str] = ()
+        self._first: str | None = None
+        self._attempt: InstanceCall | None = None
+        self._began = 0.0
+
+    def order(self, answer: Sequence[str]) -> list[str]:
+        """Returns the addresses of the family in use by weight, and then the others."""
+        self._answer = answer
+        names = self._names(self._upstream.family) or self._names(_family(answer[0]))
+        if (weighing := self._route.weighing(names)) is None:
+            return list(dict.fromkeys((*names, *answer)))
+        untried, ordered = set(names), []
+        while untried:
+            ordered.append(weighing.pick(untried))
+            untried.remove(ordered[-1])
+        # As a call in flight, it spreads simultaneous connections. A healthy handshake can take longer than the slowest call.
+        self._first, self._attempt, self._began = ordered[0], weighing.begin(ordered[0]), monotonic()
+        self._attempt.set_resting(True)
+        return list(dict.fromkeys((*ordered, *answer)))
+
+    def succeed(self, peer: str | None) -> Link:
+        """Returns the state of a connection that has reached this address."""
+        if peer is None or peer not in self._answer:
+            self._end(NOT_MADE)
+            return Link(self._upstream)
+        # This host may have no route for the first address's family.
+        is_skipped = self._first is not None and self._first != peer and _family(self._first) == _family(peer)
+        self._end((FAILURE, "connect", SERVICE) if is_skipped else NOT_MADE)
+        self._upstream.family, self._upstream.addresses = _family(peer), self._names(_family(peer))
+        return Link(self._upstream, peer)
+
+    def fail(self, error: BaseException) -> None:
+        """No address has connected, or the caller no longer waits."""
+        if is_interruption(error):
+            self._end(TIMED_OUT if monotonic() - self._began > STAGGER else NOT_MADE)
+        else:
+            self._end(of_error(error))
+
+    def _end(self, outcome: Outcome) -> None:
+        attempt, self._attempt = self._attempt, None
+        if attempt:
+            attempt.ended((outcome[0], None, outcome[1], outcome[2], ()))
+
+    def _names(self, family: int | None) -> tuple[str, ...]:
+        return tuple(name for name in self._answer if _family(name) == family)
+
+
+def _family(name: str) -> int:
+    return AF_INET6 if name.startswith("[") else AF_INET

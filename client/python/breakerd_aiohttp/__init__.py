@@ -1,0 +1,73 @@
+"""Guards calls made with `aiohttp`:
+
+    http = aiohttp.ClientSession(connector=BreakerConnector(), middlewares=[BreakerMiddleware(breakerd.Client())])
+
+Each request is a call to the service named by `key`, by default its host. The call includes the redirects that are followed
+within the service, and ends when its body has arrived, breaks off, or is released. A WebSocket counts once it is
+established. Each attempt of a retry is a call, so put the middleware last. A rejection is both a `breakerd.Rejected` and a
+`ClientConnectorError`. The policy's timeout applies until the response begins, and raises `asyncio.TimeoutError`.
+
+`wait` replaces the client's: the seconds for which a request may wait for its permit. That uses up its `total` timeout.
+
+`BreakerConnector` takes the options of `TCPConnector`, and keeps the wait for a free connection out of the service's latency.
+Its option `balance` retires a connection after a failure, a 429, a timeout or a hang, when its address is an outlier, and after
+about a minute. If the name has several addresses, it orders them by weight. A request through a proxy is only guarded.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+from aiohttp import ClientConnectorError, ClientHandlerType, ClientRequest, ClientResponse
+
+import breakerd
+from breakerd.base.hosts import host_name
+from breakerd.http.exchange import Gate
+from breakerd.wait.waiting import checked_wait
+
+from .connector import BreakerConnector
+from .sending import Sending, redirect_to
+
+__all__ = ["BreakerConnector", "BreakerMiddleware", "RejectedConnectorError", "host_of"]
+
+
+class _UnsentError(ClientConnectorError):
+    """Takes one message, as `Rejected` expects of an HTTP client's error."""
+
+    host, port, ssl = "", 0, True
+
+    def __init__(self, reason: str) -> None:
+        super().__init__(None, OSError(None, reason))  # type: ignore[arg-type]
+
+
+class RejectedConnectorError(breakerd.Rejected, _UnsentError):
+    """The request was rejected, and not sent."""
+
+
+def host_of(request: ClientRequest) -> str:
+    """Returns the host, with its port unless that is the default."""
+    return host_name(request.url.scheme, request.url.raw_host or "", request.url.port)
+
+
+_gate = Gate(host_of, RejectedConnectorError)
+
+
+class BreakerMiddleware:
+    """A client middleware that acquires a permit for each request."""
+
+    def __init__(
+        self, client: breakerd.Client, key: Callable[[ClientRequest], str] = host_of, *, wait: float | None = None
+    ) -> None:
+        self._client, self._key = client, key
+        self._wait = None if wait is None else checked_wait(wait)
+
+    async def __call__(self, request: ClientRequest, handler: ClientHandlerType) -> ClientResponse:
+        """Sends the request, if it is allowed."""
+        try:
+            permit = await _gate.acquire_async(self._client, self._key, request, redirect_to(request), self._wait)
+        except RejectedConnectorError as rejected:
+            # aiohttp's errors can be pickled, but its requests cannot.
+            del vars(rejected)["request"]
+            vars(rejected).update(host=request.url.raw_host, port=request.url.port, ssl=request.ssl)
+            raise
+        return await Sending(self._client, permit, request).send(request, handler)

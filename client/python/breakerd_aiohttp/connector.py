@@ -1,0 +1,107 @@
+"""Tells a request's wait for the pool from the service's time, and with `balance` retires connections."""
+
+from __future__ import annotations
+
+import weakref
+from typing import Any
+
+from aiohttp import ClientRequest, DefaultResolver, TCPConnector
+from aiohttp.connector import Connection
+
+from breakerd.balance.balancing import Link, Route
+from breakerd.balance.opening import Opening
+from breakerd.base.hosts import host_name
+
+from .resolver import Answer, OrderingResolver, ordering
+from .sending import Sending, sending
+
+
+class BreakerConnector(TCPConnector):
+    """The connector for a session with `BreakerMiddleware`. Other options are passed to `TCPConnector`."""
+
+    def __init__(self, *, balance: bool = False, **options: Any) -> None:
+        self._links: weakref.WeakKeyDictionary[object, Link] = weakref.WeakKeyDictionary()  # By the connection's protocol.
+        self._ordering = self._default_resolver = None
+        if balance:
+            if (resolver := options.get("resolver")) is None:
+                resolver = self._default_resolver = DefaultResolver(loop=options.get("loop"))
+            # The defaults are aiohttp's.
+            size_max = options.get("dns_cache_max_size", 1000) if options.get("use_dns_cache", True) else 0
+            self._ordering = OrderingResolver(resolver, options.get("ttl_dns_cache", 10), size_max)
+            options |= {"resolver": self._ordering, "use_dns_cache": False}
+        super().__init__(**options)
+
+    async def connect(self, req: ClientRequest, *args: Any, **options: Any) -> Connection:
+        """Returns a connection that is not retired. A retired one is closed here, where no other call can be using it."""
+        if (exchange := _exchange_of(req)) is None:
+            return await super().connect(req, *args, **options)
+        route = self._route(req, exchange)
+        while True:
+            if route:
+                route.leave()
+            exchange.enter_queue()
+            connection = await super().connect(req, *args, **options)
+            is_kept = exchange.leave_queue()
+            if not (route and is_kept and connection.transport):
+                return connection
+            protocol = connection.transport.get_protocol()
+            if (link := self._links.get(protocol)) is None:
+                # An unguarded request has opened it.
+                link = self._links[protocol] = Link(route.upstream(req.url.raw_host or "", req.url.port or 0))
+            route.reuse(link)
+            if not link.is_retired:
+                return connection
+            connection.close()
+
+    async def _create_connection(self, req: ClientRequest, *args: Any, **options: Any) -> Any:
+        """aiohttp documents this method for subclasses, and calls it once the limit allows a new connection."""
+        if exchange := _exchange_of(req):
+            exchange.leave_queue()
+        if not (exchange and (route := self._route(req, exchange))):
+            return await super()._create_connection(req, *args, **options)
+        opening = Opening(route, route.upstream(req.url.raw_host or "", req.url.port or 0))
+        outer = ordering.get()
+        ordering.set(lambda answer: _ordered(opening, answer))
+        try:
+            protocol = await super()._create_connection(req, *args, **options)
+        except BaseException as error:
+            opening.fail(error)
+            raise
+        finally:
+            ordering.set(outer)
+        peer = protocol.transport and protocol.transport.get_extra_info("peername")
+        self._links[protocol] = link = opening.succeed(host_name("", *peer[:2]) if peer else None)
+        route.use(link)
+        return protocol
+
+    def clear_dns_cache(self, host: str | None = None, port: int | None = None) -> None:
+        """Forgets one answer, or all."""
+        super().clear_dns_cache(host, port)
+        if self._ordering:
+            self._ordering.answers = {
+                name: kept for name, kept in self._ordering.answers.items() if host and name != (host, port)
+            }
+
+    async def close(self, **options: Any) -> None:
+        """Closes the connections, and the resolver unless it is the program's."""
+        await super().close(**options)
+        for resolver in filter(None, (self._ordering, self._default_resolver)):
+            await resolver.close()
+
+    def _route(self, request: ClientRequest, exchange: Sending) -> Route | None:
+        route = Route(exchange.client, exchange) if self._ordering else None
+        if route and request.proxy:
+            route.warn_only_guarded("the request goes through a proxy")
+            return None
+        return route
+
+
+def _exchange_of(request: ClientRequest) -> Sending | None:
+    """Returns None for an unguarded request, which another middleware may send during a guarded one."""
+    exchange = sending.get()
+    return exchange if exchange and exchange.request is request else None
+
+
+def _ordered(opening: Opening, answer: Answer) -> Answer:
+    entries = {host_name("", entry["host"], entry["port"]): entry for entry in answer}
+    return [entries[name] for name in opening.order(list(entries))]
