@@ -62,9 +62,10 @@ export function guardAgent<A extends Agent>(client: Client, agent: A, options: A
     const exchange = new Exchange(request, agent, permit, new Redirect(client.agent, service.name, url));
     const send = (): void => {
       // Without a protocol, some agents look for `https.request` on the stack, which a wait for the permit has left.
-      const settings = { ...target, protocol: request.protocol };
+      target.protocol ??= request.protocol;
       exchange.begin();
-      add(request, sockets?.route(request, settings, permit, service.name, url) ?? settings);
+      sockets?.route(request, target, permit, service.name, url);
+      add(request, target);
     };
     const fail = (error: unknown): void => {
       permit.report(CALLERS_ACT);

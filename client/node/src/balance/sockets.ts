@@ -29,7 +29,7 @@ interface Route {
   readonly balancer: Balancer | undefined;
 }
 
-type Options = ClientRequestArgs & { readonly [ROUTE]?: Route };
+type Options = ClientRequestArgs & { [ROUTE]?: Route };
 
 interface Dialed {
   readonly connection: HttpConnection;
@@ -58,8 +58,8 @@ export class AgentSockets {
     };
   }
 
-  /** Follows a request to its connection, and returns its options for the agent. */
-  route(request: ClientRequest, options: Options, permit: Permit, service: string, { origin }: URL): Options {
+  /** Follows a request to its connection, and marks its options, which are Node's own copy. */
+  route(request: ClientRequest, options: Options, permit: Permit, service: string, { origin }: URL): void {
     const balancer = permit.isInsideChoice ? undefined : this.agent.balancer(service);
     this.reviewIdle();
     request.once("socket", (socket) => {
@@ -67,7 +67,7 @@ export class AgentSockets {
       if (dialed) follow(request, Object.assign(dialed, { balancer }), permit);
       else this.warnOnce();
     });
-    return isForProxy(request) ? options : { ...options, [ROUTE]: { origin, balancer } };
+    if (!isForProxy(request)) options[ROUTE] = { origin, balancer };
   }
 
   private dial({ origin, balancer }: Route, options: Options, create: (options: Options) => unknown): unknown {
