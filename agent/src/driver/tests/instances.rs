@@ -106,7 +106,7 @@ fn an_outlier_that_refuses_connections_has_that_as_its_first_failure() {
         stand.lines(&client, &["chosen payments b 1 0 failure  connect"], false);
     }
     let text = stand.explained();
-    assert!(text.contains("The first known failure was 20s ago on me (connection"), "{text}");
+    assert!(text.contains("The first known failure was 20s ago on me (connect)"), "{text}");
 }
 
 #[test]
