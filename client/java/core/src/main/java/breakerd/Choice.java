@@ -178,10 +178,9 @@ final class Choice {
     }
   }
 
-  void beginAt(String entry) {
+  void beginAt(String entry, long began) {
     synchronized (balancer) {
-      long now = System.nanoTime();
-      start(balancer.instances.find(entries, entry, now), now);
+      start(balancer.instances.find(entries, entry, System.nanoTime()), began);
     }
   }
 

@@ -39,9 +39,15 @@ public final class EnclosingGuards {
     return INNERMOST.get();
   }
 
-  static <T, E extends Throwable> T within(Permit permit, Action<T, E> code) throws E {
+  /** Makes a permit the innermost one, and returns the one that the caller must restore. */
+  static Permit enter(Permit permit) {
     Permit before = INNERMOST.get();
     INNERMOST.set(permit);
+    return before;
+  }
+
+  static <T, E extends Throwable> T within(Permit permit, Action<T, E> code) throws E {
+    Permit before = enter(permit);
     try {
       return code.run();
     } finally {

@@ -83,6 +83,9 @@ public final class Permit {
   /** Null unless a stream is expected. */
   private String streamMethod;
 
+  /** Null unless an HTTP guard holds this permit. */
+  private String coveredHost;
+
   private Provisional provisional;
   private PermitWatch dropWatch;
 
@@ -327,6 +330,27 @@ public final class Permit {
       route = new Route(service, this, mayBeQuiet);
     }
     return route;
+  }
+
+  /**
+   * Marks the call as an HTTP request to a host, with its port unless that is the scheme's default. An adapter of the HTTP client
+   * inside {@link #run} then takes no permit for that host, and reports its addresses under this permit's service.
+   */
+  public synchronized void coverRequestTo(String host) {
+    coveredHost = host;
+  }
+
+  synchronized boolean coversRequestTo(String host, Agent agent) {
+    return !hasEnded && host.equals(coveredHost) && service.agent == agent;
+  }
+
+  String serviceName() {
+    return service.name;
+  }
+
+  /** Returns what an outcome says about the connection. A transfer that the caller ends while its data flows is not bad. */
+  synchronized Outcome withoutCallersPart(Outcome outcome) {
+    return body == null && upload != null && upload.blamesCaller(outcome.result()) ? Outcome.CANCELLED : effective(outcome);
   }
 
   /** Records whether an upload waits for the caller's own data. Meanwhile, the call is neither in flight nor timed. */

@@ -39,10 +39,10 @@ public final class Route {
     private final String instance;
     private final Choice choice;
 
-    private Attempt(String instance) {
+    private Attempt(String instance, long began) {
       this.instance = instance;
       choice = new Choice(service, offered == null ? List.of(instance) : offered, false);
-      choice.beginAt(instance);
+      choice.beginAt(instance, began);
     }
 
     /** Marks it as the attempt that answers the call. The others that are still open, such as hedges, do not count. */
@@ -144,7 +144,13 @@ public final class Route {
 
   /** Records that the call is sent to an instance. A pick that is never sent needs no report. */
   public synchronized Attempt begin(String instance) {
-    last = new Attempt(instance);
+    return begin(offered, instance, System.nanoTime());
+  }
+
+  /** Like {@link #begin(String)}, for an instance that the client has taken from a list without a pick. */
+  synchronized Attempt begin(List<String> instances, String instance, long began) {
+    offered = instances;
+    last = new Attempt(instance, began);
     open.add(last);
     if (hasEnded) {
       last.end(Outcome.CANCELLED);

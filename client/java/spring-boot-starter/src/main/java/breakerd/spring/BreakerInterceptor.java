@@ -2,6 +2,7 @@ package breakerd.spring;
 
 import breakerd.Action;
 import breakerd.BreakerClient;
+import breakerd.HttpCall;
 import breakerd.Outcome;
 import breakerd.Permit;
 import breakerd.RejectedException;
@@ -48,8 +49,6 @@ import org.springframework.http.client.ClientHttpResponse;
  * or Reactor gets no response there.
  */
 public final class BreakerInterceptor implements ClientHttpRequestInterceptor {
-  private static final Pattern STREAMS =
-      Pattern.compile("(?i)\\s*(text/event-stream|application/x-ndjson|multipart/x-mixed-replace)\\s*(;.*)?");
   private static final Pattern INVALID = Pattern.compile("(?i)invalid|illegal|restricted|unsupported|header");
   private static final int LARGE_BODY_BYTES = 1 << 20;
 
@@ -147,9 +146,10 @@ public final class BreakerInterceptor implements ClientHttpRequestInterceptor {
       Action<ClientHttpResponse, IOException> send) throws IOException {
     ClientHttpResponse response = null;
     try {
-      if (isStreamType(request.getHeaders().getFirst("Accept"))) {
+      if (HttpCall.isStreamType(request.getHeaders().getFirst("Accept"))) {
         permit.expectStream();
       }
+      permit.coverRequestTo(hostName(request.getURI()));
       response = permit.run(send);
       int status = response.getStatusCode().value();
       HttpHeaders headers = response.getHeaders();
@@ -160,7 +160,7 @@ public final class BreakerInterceptor implements ClientHttpRequestInterceptor {
         return response;
       } else if (outcome.equals(Outcome.SUCCESS) && status == 101) {
         permit.established();
-      } else if (outcome.equals(Outcome.SUCCESS) && isStreamType(headers.getFirst("Content-Type"))) {
+      } else if (outcome.equals(Outcome.SUCCESS) && HttpCall.isStreamType(headers.getFirst("Content-Type"))) {
         return new ObservedResponse(response, permit, permit.openStream());
       } else if (outcome.equals(Outcome.SUCCESS) && !"0".equals(headers.getFirst("Content-Length"))) {
         permit.responded();
@@ -192,10 +192,6 @@ public final class BreakerInterceptor implements ClientHttpRequestInterceptor {
       }
       return hostName(request.getURI());
     }
-  }
-
-  private static boolean isStreamType(String mediaType) {
-    return mediaType != null && STREAMS.matcher(mediaType).matches();
   }
 
   /** Uses the authority, because a URI has no host if the name contains an underscore. */

@@ -1,0 +1,104 @@
+package breakerd;
+
+import java.lang.System.Logger.Level;
+import java.net.InetAddress;
+import java.net.InetSocketAddress;
+import java.util.ArrayList;
+import java.util.Iterator;
+import java.util.LinkedHashMap;
+import java.util.List;
+import java.util.Map;
+import java.util.WeakHashMap;
+import java.util.concurrent.atomic.AtomicBoolean;
+
+/** The host names and connections of an HTTP adapter with {@code balance}. Applications do not need this class. */
+public final class HttpBalancer {
+  /** Far more names than an HTTP client keeps connections to. The one that was used longest ago is forgotten. */
+  private static final int UPSTREAMS_MAX = 1_024;
+
+  private final AtomicBoolean hasWarnedOfProxy = new AtomicBoolean();
+  private final Map<String, Upstream> upstreams = new LinkedHashMap<>(16, 0.75f, true);
+  private final Map<Object, KeptConnection> connections = new WeakHashMap<>();
+
+  /** Like {@link #orderWithPorts}, for a resolver that does not know the port. */
+  public List<InetAddress> order(String host, List<InetAddress> answer) {
+    HttpCall call = HttpCall.current();
+    if (call == null) {
+      return answer;
+    }
+    List<InetSocketAddress> withPorts = answer.stream().map(each -> new InetSocketAddress(each, call.target.port())).toList();
+    return orderWithPorts(host, withPorts).stream().map(InetSocketAddress::getAddress).toList();
+  }
+
+  /**
+   * Orders a resolver's answer for this thread's call by weight. Only the family in use is reordered, within its own positions,
+   * so the client keeps its preference for IPv4 or IPv6. The answer for any other host, such as a proxy, stays as it is.
+   */
+  public List<InetSocketAddress> orderWithPorts(String host, List<InetSocketAddress> answer) {
+    HttpCall call = HttpCall.current();
+    if (call == null || !host.equalsIgnoreCase(call.target.host()) || answer.isEmpty()
+        || answer.stream().anyMatch(InetSocketAddress::isUnresolved)) {
+      return answer;
+    }
+    Upstream upstream = upstream(call.target);
+    Class<?> family = answer.stream().map(HttpBalancer::familyOf).filter(each -> each == upstream.family).findFirst()
+        .orElse(familyOf(answer.get(0)));
+    Map<String, InetSocketAddress> byName = new LinkedHashMap<>();
+    answer.stream().filter(each -> familyOf(each) == family).forEach(each -> byName.put(Weighing.instanceAt(each), each));
+    List<String> instances = List.copyOf(byName.keySet());
+    upstream.instances = instances;
+    if (instances.size() < 2) {
+      return answer;
+    }
+    call.dialled = new Weighing(call.targetService(), instances).order();
+    Iterator<String> next = call.dialled.iterator();
+    List<InetSocketAddress> ordered = new ArrayList<>(answer);
+    ordered.replaceAll(each -> familyOf(each) == family && next.hasNext() ? byName.get(next.next()) : each);
+    return ordered;
+  }
+
+  /** Logs that a request is only guarded. */
+  public void noteProxy() {
+    if (!hasWarnedOfProxy.getAndSet(true)) {
+      System.getLogger("breakerd").log(Level.WARNING, "breakerd does not balance requests through a proxy, and only guards them");
+    }
+  }
+
+  /**
+   * Returns a request's use of a direct connection.
+   *
+   * @param key stands for the connection, and is reachable for as long as that is open
+   */
+  public HttpExchange exchange(HttpCall call, Object key, InetSocketAddress remote, boolean isMultiplexed) {
+    Upstream upstream = upstream(call.target);
+    KeptConnection connection;
+    boolean isNew;
+    synchronized (this) {
+      connection = connections.get(key);
+      isNew = connection == null;
+      if (isNew) {
+        upstream.family = familyOf(remote);
+        connection = new KeptConnection(upstream, Weighing.instanceAt(remote), System.nanoTime());
+        connections.put(key, connection);
+      }
+    }
+    HttpExchange exchange = new HttpExchange(call, upstream.instances, connection, isMultiplexed);
+    // A new connection gets its first call, so that a recovery is noticed.
+    if (!isNew) {
+      exchange.reuse();
+    }
+    return exchange;
+  }
+
+  private synchronized Upstream upstream(HttpTarget target) {
+    Upstream upstream = upstreams.computeIfAbsent(target.host() + ":" + target.port(), name -> new Upstream(System.nanoTime()));
+    if (upstreams.size() > UPSTREAMS_MAX) {
+      upstreams.remove(upstreams.keySet().iterator().next());
+    }
+    return upstream;
+  }
+
+  private static Class<?> familyOf(InetSocketAddress address) {
+    return address.getAddress().getClass();
+  }
+}

@@ -1,0 +1,202 @@
+package breakerd;
+
+import java.io.IOException;
+import java.io.InterruptedIOException;
+import java.lang.ref.Cleaner;
+import java.util.List;
+import java.util.Optional;
+import java.util.concurrent.CancellationException;
+import java.util.function.Function;
+import java.util.function.UnaryOperator;
+import java.util.regex.Pattern;
+
+/**
+ * One call of an HTTP adapter, with its redirects and the client's own retries. A redirect to another service ends that
+ * service's call, and takes a new permit. Applications do not need this class.
+ */
+public final class HttpCall {
+  private static final Pattern STREAMS =
+      Pattern.compile("(?i)\\s*(text/event-stream|application/x-ndjson|multipart/x-mixed-replace)\\s*(;.*)?");
+  private static final ThreadLocal<HttpCall> CURRENT = new ThreadLocal<>();
+
+  /** Where the present or the next request goes. */
+  HttpTarget target;
+
+  /** The order of addresses that the resolver has returned for the present request. */
+  List<String> dialled = List.of();
+
+  private final BreakerClient client;
+  private final boolean expectsStream;
+  private final Function<Throwable, Outcome> classify;
+
+  /** The service that the adapter has named. An enclosing HTTP guard may use another name. */
+  private String name;
+
+  private Permit permit;
+
+  /** The permit that counts the call. It differs from {@link #permit} under an enclosing HTTP guard. */
+  private Permit counting;
+
+  /** Null without {@code balance}. */
+  private volatile HttpExchange exchange;
+
+  /** The client's part of a call. */
+  public interface Request<T, E extends Exception> {
+    /** Returns the final response. */
+    T run() throws IOException, E;
+  }
+
+  /** The thread starts with the first response that has a body. */
+  private static final class Dropped {
+    static final Cleaner BODIES = Cleaner.create();
+  }
+
+  /**
+   * Takes a permit, or throws {@link RejectedException}.
+   *
+   * @param accept the request's header of that name, or null
+   * @param classify must not refer to the response, which could then not be collected
+   */
+  public HttpCall(BreakerClient client, HttpTarget target, String accept, Function<Throwable, Outcome> classify)
+      throws InterruptedIOException {
+    this.client = client;
+    this.target = target;
+    this.classify = classify;
+    expectsStream = isStreamType(accept);
+    acquire();
+  }
+
+  /** Returns the call that this thread is sending, or null. */
+  public static HttpCall current() {
+    return CURRENT.get();
+  }
+
+  /** Returns whether a media type, which may be null, is that of a stream. */
+  public static boolean isStreamType(String mediaType) {
+    return mediaType != null && STREAMS.matcher(mediaType).matches();
+  }
+
+  /** Lets the client get a response, and ends the call if it gets none. Meanwhile, this is the {@link #current} call. */
+  public <T, E extends Exception> T send(Request<T, E> request) throws IOException, E {
+    HttpCall enclosing = CURRENT.get();
+    Permit around = EnclosingGuards.enter(permit);
+    CURRENT.set(this);
+    try {
+      return request.run();
+    } catch (Throwable error) {
+      endExchange(Outcome.SUCCESS);
+      permit.report(target.service().equals(name) ? ofNoResponse(error) : Outcome.SUCCESS);
+      throw error;
+    } finally {
+      CURRENT.set(enclosing);
+      EnclosingGuards.enter(around);
+    }
+  }
+
+  /** Records where a redirect leads. A failure to connect there does not count against another service. */
+  public void expect(HttpTarget next) {
+    target = next;
+  }
+
+  /** Precedes each request of the call. Throws {@link RejectedException} if it goes to another service, which rejects it. */
+  public void enter(HttpTarget next) throws InterruptedIOException {
+    target = next;
+    dialled = List.of();
+    carry(null);
+    if (!next.service().equals(name)) {
+      permit.report(Outcome.SUCCESS);
+      acquire();
+    }
+  }
+
+  /** Returns an observer for one transfer of the request's body. */
+  public UploadWatch upload() {
+    return new UploadWatch(permit);
+  }
+
+  /** Takes the final response. Unless the result is empty, the call ends with the body, which must be read through it. */
+  public Optional<BodyWatch> answer(int status, UnaryOperator<String> header, boolean hasBody) {
+    Outcome outcome = Outcome.ofStatus(status, header);
+    if (!outcome.equals(Outcome.SUCCESS) || !hasBody) {
+      endExchange(outcome);
+      if (status == 101) {
+        permit.established();
+      } else {
+        permit.report(outcome);
+      }
+      return Optional.empty();
+    }
+    Function<Throwable, Outcome> ofBroken = error -> withKind(classify.apply(error), error, "connection_closed");
+    if (isStreamType(header.apply("Content-Type"))) {
+      return Optional.of(new BodyWatch(permit, permit.openStream(), ofBroken, Dropped.BODIES,
+          ending -> endExchange(ending.isFailure() ? ending : Outcome.SUCCESS)));
+    }
+    permit.responded();
+    return Optional.of(new BodyWatch(permit, null, ofBroken, Dropped.BODIES, ending -> endExchange(ofConnection(ending))));
+  }
+
+  /** Ends a call that did not need the service, such as one that a cache has answered. */
+  public void cancel() {
+    permit.report(Outcome.CANCELLED);
+  }
+
+  /** Reports all addresses of the resolver's answer, for a client that has tried each of them in vain. */
+  public void reportUnreachable(Throwable error) {
+    reportDialled(dialled.size(), ofNoResponse(error));
+  }
+
+  void reportDialled(int count, Outcome outcome) {
+    dialled.stream().limit(count).forEach(instance -> route().begin(dialled, instance, System.nanoTime()).end(outcome));
+    dialled = List.of();
+  }
+
+  void carry(HttpExchange next) {
+    if (exchange != null) {
+      exchange.supersede();
+    }
+    exchange = next;
+  }
+
+  Route route() {
+    return counting.route();
+  }
+
+  Service targetService() {
+    return client.service(target.service().equals(name) ? counting.serviceName() : target.service());
+  }
+
+  Outcome ofNoResponse(Throwable error) {
+    return withKind(classify.apply(error), error, "connect");
+  }
+
+  Outcome ofConnection(Outcome outcome) {
+    return permit.withoutCallersPart(outcome);
+  }
+
+  private void acquire() throws InterruptedIOException {
+    Service service = client.service(target.service());
+    Permit enclosing = EnclosingGuards.innermost();
+    boolean isCovered = enclosing != null && enclosing.coversRequestTo(target.authority(), service.agent);
+    try {
+      permit = isCovered ? new Permit(service, enclosing, enclosing.observer) : service.acquire();
+    } catch (CancellationException interrupted) {
+      throw (InterruptedIOException) new InterruptedIOException(interrupted.getMessage()).initCause(interrupted);
+    }
+    name = target.service();
+    counting = isCovered ? enclosing : permit;
+    if (expectsStream) {
+      permit.expectStream();
+    }
+  }
+
+  private void endExchange(Outcome outcome) {
+    if (exchange != null) {
+      exchange.end(outcome);
+    }
+  }
+
+  private static Outcome withKind(Outcome outcome, Throwable error, String kind) {
+    return outcome.result() == Outcome.Result.FAILURE && error instanceof IOException
+        ? new Outcome(outcome.result(), kind, outcome.ownFault(), outcome.retryAfter(), outcome.classes()) : outcome;
+  }
+}
