@@ -20,11 +20,15 @@
   <modules>
     <module>core</module>
     <module>grpc</module>
+    <module>httpclient5</module>
+    <module>okhttp</module>
     <module>spring-boot-starter</module>
     <module>spring-bridge</module>
   </modules>
   <properties>
     <earlier.dependencies/>
+    <!-- A module that the earlier versions did not have sets this to none. -->
+    <earlier.phase>install</earlier.phase>
     <maven.compiler.release>17</maven.compiler.release>
     <project.build.sourceEncoding>UTF-8</project.build.sourceEncoding>
   </properties>
@@ -141,7 +145,7 @@
             <executions>
               <execution>
                 <id>version-0.1.0</id>
-                <phase>install</phase>
+                <phase>${earlier.phase}</phase>
                 <goals>
                   <goal>install-file</goal>
                 </goals>
@@ -152,7 +156,7 @@
               </execution>
               <execution>
                 <id>version-0.2.0</id>
-                <phase>install</phase>
+                <phase>${earlier.phase}</phase>
                 <goals>
                   <goal>install-file</goal>
                 </goals>
@@ -163,7 +167,7 @@
               </execution>
               <execution>
                 <id>version-0.2.1</id>
-                <phase>install</phase>
+                <phase>${earlier.phase}</phase>
                 <goals>
                   <goal>install-file</goal>
                 </goals>
@@ -174,7 +178,7 @@
               </execution>
               <execution>
                 <id>version-0.2.2</id>
-                <phase>install</phase>
+                <phase>${earlier.phase}</phase>
                 <goals>
                   <goal>install-file</goal>
                 </goals>

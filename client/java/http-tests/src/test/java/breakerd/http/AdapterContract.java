@@ -1,0 +1,326 @@
+package breakerd.http;
+
+import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertInstanceOf;
+import static org.junit.jupiter.api.Assertions.assertThrows;
+import static org.junit.jupiter.api.Assertions.assertTrue;
+
+import breakerd.FakeBreakerClient;
+import breakerd.RejectedException;
+import breakerd.http.Caller.Mode;
+import breakerd.http.Caller.Reply;
+import breakerd.http.Caller.Settings;
+import java.io.IOException;
+import java.net.ConnectException;
+import java.net.InetAddress;
+import java.nio.charset.StandardCharsets;
+import java.time.Duration;
+import java.util.ArrayDeque;
+import java.util.ArrayList;
+import java.util.Collections;
+import java.util.Deque;
+import java.util.List;
+import java.util.Locale;
+import java.util.concurrent.Callable;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.ExecutorService;
+import java.util.concurrent.Executors;
+import java.util.concurrent.Future;
+import java.util.stream.Stream;
+import org.junit.jupiter.api.AfterEach;
+import org.junit.jupiter.api.DynamicTest;
+import org.junit.jupiter.api.Test;
+import org.junit.jupiter.api.TestFactory;
+import org.junit.jupiter.api.Timeout;
+import org.junit.jupiter.params.ParameterizedTest;
+import org.junit.jupiter.params.provider.EnumSource;
+
+/** What every adapter must do. */
+@Timeout(60)
+abstract class AdapterContract {
+  static final Duration PATIENT = Duration.ofSeconds(20);
+  static final List<InetAddress> LOOPBACK = List.of(InetAddress.getLoopbackAddress());
+
+  final FakeBreakerClient client = new FakeBreakerClient();
+  final ExecutorService threads = Executors.newCachedThreadPool();
+  private final Deque<AutoCloseable> opened = new ArrayDeque<>();
+
+  private interface Act {
+    String run(Caller caller, Pod pod) throws Exception;
+  }
+
+  /** {@code seen} is a part of what the caller sees, and {@code outcomes} is what the service's breaker gets. */
+  private record Scenario(String name, String seen, String outcomes, Act act) {}
+
+  abstract Caller create(Settings settings);
+
+  @AfterEach
+  void closeAll() throws Exception {
+    threads.shutdownNow();
+    while (!opened.isEmpty()) {
+      opened.pop().close();
+    }
+  }
+
+  private List<Scenario> scenarios() {
+    return List.of(
+        new Scenario("success", "ok", "success", (caller, pod) -> caller.get(pod.url("/")).text()),
+        new Scenario("no content", "204", "success", (caller, pod) -> caller.get(pod.url("/status?204")).text()),
+        new Scenario("head", "200", "success", (caller, pod) -> caller.send("HEAD", pod.url("/"), null, cancel -> {}).text()),
+        new Scenario("compression", "unpacked", "success", (caller, pod) -> caller.get(pod.url("/gzip")).text()),
+        new Scenario("errors", "status 500", "ignored http_500 success", (caller, pod) ->
+            caller.get(pod.url("/status?404")).text() + caller.get(pod.url("/status?500")).text()
+                + caller.send("POST", pod.url("/"), out -> out.write('a'), cancel -> {}).text()),
+        new Scenario("redirect", "ok", "success", (caller, pod) -> caller.get(pod.url("/redirect?/")).text()),
+        new Scenario("redirect to an error", "status 500", "http_500", (caller, pod) ->
+            caller.get(pod.url("/redirect?/status?500")).text()),
+        new Scenario("retry of a status", "200", "success", (caller, pod) -> caller.get(pod.url("/busy-once")).text()),
+        new Scenario("retry of a lost connection", "dropped once", "success success", (caller, pod) ->
+            caller.get(pod.url("/")).text() + caller.get(pod.url("/drop-once")).text()),
+        new Scenario("truncated body", "Exception", "connection_closed", (caller, pod) ->
+            caller.get(pod.url("/truncated")).text()),
+        new Scenario("download", "second", "success", (caller, pod) -> readInParts(caller, pod, "text/plain")),
+        new Scenario("event stream", "second", "success", (caller, pod) -> readInParts(caller, pod, "text/event-stream")),
+        new Scenario("unread body", "200", "success", (caller, pod) -> {
+          try (Reply reply = caller.get(pod.url("/"))) {
+            return String.valueOf(reply.status());
+          }
+        }),
+        new Scenario("upload", "xxx", "success", (caller, pod) -> caller.send("POST", pod.url("/"),
+            out -> out.write("x".repeat(20_000).getBytes(StandardCharsets.UTF_8)), cancel -> {}).text()),
+        new Scenario("failed source", "disk failed", "", (caller, pod) -> caller.send("POST", pod.url("/void"), out -> {
+          throw new IOException("disk failed");
+        }, cancel -> {}).text()),
+        new Scenario("cancellation", "Exception", "abandoned", (caller, pod) -> {
+          CompletableFuture<Runnable> cancel = new CompletableFuture<>();
+          Future<String> result = threads.submit(() ->
+              seen(() -> caller.send("GET", pod.url("/hang"), null, cancel::complete).text()));
+          pod.hanging.acquire();
+          cancel.get().run();
+          // The type of the exception depends on where the cancellation meets the thread.
+          return result.get().replaceAll(".*Exception.*", "Exception");
+        }));
+  }
+
+  /** Compares what the caller, the server and the proxy see with what they see of an unguarded twin. */
+  @TestFactory
+  Stream<DynamicTest> changesNothingElse() {
+    return Stream.of("http", "https", "proxy").flatMap(route -> scenarios().stream().map(scenario ->
+        DynamicTest.dynamicTest(route + ": " + scenario.name(), () -> compare(route, scenario))));
+  }
+
+  private void compare(String route, Scenario scenario) throws Exception {
+    try (Pod pod = new Pod("127.0.0.1", 0, !route.equals("http")); Forwarder proxy = new Forwarder(List.of(pod), true)) {
+      List<Object> plain = null;
+      for (Mode mode : Mode.values()) {
+        pod.reset();
+        proxy.tunnels.clear();
+        client.reset();
+        try (Caller caller = create(new Settings(mode, LOOPBACK, route.equals("proxy") ? proxy.port() : 0, PATIENT))) {
+          String seen = seen(() -> scenario.act().run(caller, pod));
+          String label = route + ", " + scenario.name() + ", " + mode;
+          assertTrue(seen.contains(scenario.seen()), label + ": " + seen);
+          assertEquals(route.equals("proxy"), !proxy.tunnels.isEmpty(), label);
+          List<Object> record = List.of(seen, List.copyOf(pod.requests), List.copyOf(proxy.tunnels));
+          plain = plain == null ? record : plain;
+          assertEquals(plain, record, label);
+          assertEquals(mode == Mode.PLAIN ? "" : scenario.outcomes(), outcomes(pod.service()), label);
+        }
+      }
+    }
+  }
+
+  @ParameterizedTest
+  @EnumSource(names = {"GUARDED", "BALANCED"})
+  void rejectionIsARefusedConnectionAndIsNotRetried(Mode mode) throws Exception {
+    Pod pod = pod();
+    client.openBreaker(pod.service());
+    ConnectException refused = assertThrows(ConnectException.class, () -> caller(mode).get(pod.url("/")));
+    assertInstanceOf(RejectedException.class, refused.getCause());
+    assertEquals(1, client.rejections(pod.service()));
+    assertEquals(List.of(), pod.requests);
+  }
+
+  @ParameterizedTest
+  @EnumSource(names = {"GUARDED", "BALANCED"})
+  void redirectToAnotherServiceIsThatServicesCall(Mode mode) throws Exception {
+    Pod first = pod();
+    Pod second = pod();
+    String url = first.url("/redirect?" + second.url("/status?500"));
+    assertEquals(500, caller(mode).status(url));
+    client.openBreaker(second.service());
+    assertInstanceOf(RejectedException.class, assertThrows(ConnectException.class, () -> caller(mode).get(url)).getCause());
+    assertEquals(1, client.rejections(second.service()));
+    assertEquals("http_500", outcomes(second.service()));
+    client.closeBreaker(second.service());
+    second.close();
+    assertThrows(ConnectException.class, () -> caller(mode).get(url));
+    assertEquals("success success success", outcomes(first.service()));
+  }
+
+  @ParameterizedTest
+  @EnumSource(names = {"GUARDED", "BALANCED"})
+  void timeoutAndRefusalCount(Mode mode) throws Exception {
+    Pod pod = pod();
+    Caller caller = keep(create(new Settings(mode, LOOPBACK, 0, Duration.ofMillis(100))));
+    assertThrows(IOException.class, () -> caller.get(pod.url("/hang")));
+    pod.close();
+    assertThrows(ConnectException.class, () -> caller.get(pod.url("/")));
+    assertEquals("timeout connect", outcomes(pod.service()));
+  }
+
+  @Test
+  void enclosingGuardCountsTheCallOnce() throws Exception {
+    Pod pod = pod();
+    Caller caller = caller(Mode.BALANCED);
+    client.service(pod.service()).execute(() -> caller.status(pod.url("/")));
+    client.service(pod.service()).execute(() -> caller.status(pod.url("/status?500")));
+    assertEquals("success http_500", outcomes(pod.service()));
+  }
+
+  @ParameterizedTest
+  @EnumSource
+  void onlyBalanceLeavesASickPodBehindOneAddress(Mode mode) throws Exception {
+    List<Pod> pods = pods();
+    String url = "http://shop.test:" + keep(new Forwarder(pods, false)).port();
+    Caller caller = caller(mode);
+    assertEquals(0, failures(caller, url, 3));
+    pods.get(0).isSick = true;
+    assertEquals(mode == Mode.BALANCED ? 1 : 20, failures(caller, url, 20));
+    assertEquals(mode == Mode.BALANCED ? 2 : 1, pods.stream().mapToInt(pod -> pod.connections.size()).sum());
+  }
+
+  @Test
+  void balanceLeavesASickAddress() throws Exception {
+    List<Pod> pods = pods();
+    Caller caller = balanced(pods);
+    assertEquals(0, failures(caller, pods.get(0).url("/"), 3));
+    inUse(pods).isSick = true;
+    assertEquals(1, failures(caller, pods.get(0).url("/"), 20));
+  }
+
+  @Test
+  void balanceLeavesAnAddressThatIsForcedOpen() throws Exception {
+    List<Pod> pods = pods();
+    Caller caller = balanced(pods);
+    assertEquals(0, failures(caller, pods.get(0).url("/"), 3));
+    Pod left = inUse(pods);
+    client.openBreaker(instance(left));
+    assertEquals(0, failures(caller, left.url("/"), 20));
+    assertTrue(left.requests.size() <= 4, left.requests.toString());
+    pods.forEach(pod -> client.openBreaker(instance(pod)));
+    assertEquals(0, failures(caller, left.url("/"), 3));
+  }
+
+  @Test
+  void balanceConnectsPastRefusingAddresses() throws Exception {
+    List<Pod> pods = pods();
+    Caller caller = balanced(pods);
+    pods.subList(0, 3).forEach(Pod::close);
+    assertEquals(0, failures(caller, pods.get(3).url("/"), 3));
+    assertEquals("success success success", outcomes(pods.get(3).service()));
+  }
+
+  @Test
+  void outageOfAllPodsAddsFewConnections() throws Exception {
+    Pod pod = pod();
+    pod.isSick = true;
+    long began = System.nanoTime();
+    assertEquals(100, failures(caller(Mode.BALANCED), pod.url("/"), 100));
+    double allowed = 11 + 3 * (System.nanoTime() - began) / 1e9;
+    assertTrue(pod.connections.size() > 10 && pod.connections.size() <= allowed, pod.connections.toString());
+  }
+
+  @Test
+  void retiringInterruptsNoParallelCall() throws Exception {
+    Pod pod = pod();
+    assertEquals(Collections.nCopies(4, 10), inParallel(caller(Mode.BALANCED), pod.url("")));
+    assertEquals(4 * 50, pod.requests.size());
+  }
+
+  /** Four threads make fifty requests that cannot be sent again, of which ten fail. Returns the failures of each. */
+  List<Integer> inParallel(Caller caller, String origin) throws Exception {
+    Callable<Integer> work = () -> {
+      int failures = 0;
+      for (int call = 0; call < 50; call++) {
+        String url = origin + (call % 5 == 0 ? "/status?500" : "/");
+        failures += caller.send("POST", url, out -> out.write('a'), cancel -> {}).text().startsWith("500") ? 1 : 0;
+      }
+      return failures;
+    };
+    List<Integer> failures = new ArrayList<>();
+    for (Future<Integer> result : threads.invokeAll(Collections.nCopies(4, work))) {
+      failures.add(result.get());
+    }
+    return failures;
+  }
+
+  <T extends AutoCloseable> T keep(T resource) {
+    opened.push(resource);
+    return resource;
+  }
+
+  Pod pod() throws IOException {
+    return keep(new Pod("127.0.0.1", 0, false));
+  }
+
+  /** Returns four pods with the same port. */
+  List<Pod> pods() throws IOException {
+    List<Pod> pods = new ArrayList<>();
+    for (int index = 0; index < 4; index++) {
+      pods.add(keep(new Pod("127.0.124." + (index + 1), index == 0 ? 0 : pods.get(0).address().getPort(), false)));
+    }
+    return pods;
+  }
+
+  static List<InetAddress> addresses(List<Pod> pods) {
+    return pods.stream().map(pod -> pod.address().getAddress()).toList();
+  }
+
+  static Pod inUse(List<Pod> pods) {
+    List<Pod> called = pods.stream().filter(pod -> !pod.requests.isEmpty()).toList();
+    assertEquals(1, called.size());
+    return called.get(0);
+  }
+
+  Caller caller(Mode mode) {
+    return keep(create(new Settings(mode, LOOPBACK, 0, PATIENT)));
+  }
+
+  String outcomes(String service) {
+    return String.join(" ", client.outcomes(service).stream()
+        .map(outcome -> outcome.kind().isEmpty() ? outcome.result().name().toLowerCase(Locale.ROOT) : outcome.kind()).toList());
+  }
+
+  private Caller balanced(List<Pod> pods) {
+    return keep(create(new Settings(Mode.BALANCED, addresses(pods), 0, PATIENT)));
+  }
+
+  private static String instance(Pod pod) {
+    return pod.service() + "/" + pod.address().getAddress().getHostAddress() + ":" + pod.address().getPort();
+  }
+
+  private static int failures(Caller caller, String url, int calls) throws IOException {
+    int failures = 0;
+    for (int call = 0; call < calls; call++) {
+      failures += caller.status(url) == 200 ? 0 : 1;
+    }
+    return failures;
+  }
+
+  /** The server sends the second part only after the caller has read the first. */
+  private static String readInParts(Caller caller, Pod pod, String type) throws IOException {
+    Reply reply = caller.get(pod.url("/stream?" + type));
+    char first = (char) reply.body().read();
+    pod.resume.release();
+    return first + reply.text();
+  }
+
+  private static String seen(Callable<String> act) throws Exception {
+    try {
+      return act.call();
+    } catch (IOException error) {
+      return error.toString();
+    }
+  }
+}

@@ -1,0 +1,60 @@
+package breakerd.http;
+
+import java.io.BufferedReader;
+import java.io.IOException;
+import java.io.InputStreamReader;
+import java.net.InetAddress;
+import java.net.InetSocketAddress;
+import java.net.ServerSocket;
+import java.net.Socket;
+import java.nio.charset.StandardCharsets;
+import java.util.List;
+import java.util.concurrent.CopyOnWriteArrayList;
+import java.util.concurrent.ExecutorService;
+import java.util.concurrent.Executors;
+
+/** Passes each connection to the next of its pods, as a virtual address does, or as a proxy does after {@code CONNECT}. */
+final class Forwarder implements AutoCloseable {
+  final List<String> tunnels = new CopyOnWriteArrayList<>();
+
+  private final ServerSocket listener = new ServerSocket(0, 100, InetAddress.getLoopbackAddress());
+  private final ExecutorService threads = Executors.newCachedThreadPool();
+
+  Forwarder(List<Pod> pods, boolean isProxy) throws IOException {
+    threads.submit(() -> {
+      for (int turn = 0; true; turn++) {
+        Socket caller = listener.accept();
+        InetSocketAddress target = pods.get(turn % pods.size()).address();
+        threads.submit(() -> forward(caller, target, isProxy));
+      }
+    });
+  }
+
+  int port() {
+    return listener.getLocalPort();
+  }
+
+  @Override
+  public void close() throws IOException {
+    listener.close();
+    threads.shutdownNow();
+  }
+
+  private long forward(Socket caller, InetSocketAddress target, boolean isProxy) throws IOException {
+    try (caller; Socket pod = new Socket(target.getAddress(), target.getPort())) {
+      caller.setTcpNoDelay(true);
+      pod.setTcpNoDelay(true);
+      if (isProxy) {
+        BufferedReader head = new BufferedReader(new InputStreamReader(caller.getInputStream(), StandardCharsets.UTF_8));
+        tunnels.add(head.lines().takeWhile(line -> !line.isEmpty()).toList().toString());
+        caller.getOutputStream().write("HTTP/1.1 200 OK\r\n\r\n".getBytes(StandardCharsets.UTF_8));
+      }
+      threads.submit(() -> {
+        try (pod) {
+          return caller.getInputStream().transferTo(pod.getOutputStream());
+        }
+      });
+      return pod.getInputStream().transferTo(caller.getOutputStream());
+    }
+  }
+}

@@ -1,0 +1,193 @@
+package breakerd.http;
+
+import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertInstanceOf;
+import static org.junit.jupiter.api.Assertions.assertThrows;
+import static org.junit.jupiter.api.Assertions.assertTrue;
+
+import breakerd.http.Caller.Mode;
+import breakerd.http.Caller.Reply;
+import breakerd.http.Caller.Settings;
+import breakerd.httpclient5.HttpClientBreaker;
+import breakerd.spring.BreakerInterceptor;
+import java.io.IOException;
+import java.io.InputStream;
+import java.io.OutputStream;
+import java.net.InetAddress;
+import java.net.URI;
+import java.util.List;
+import java.util.concurrent.TimeUnit;
+import java.util.function.Consumer;
+import java.util.function.UnaryOperator;
+import java.util.stream.Stream;
+import org.apache.hc.client5.http.DnsResolver;
+import org.apache.hc.client5.http.HttpHostConnectException;
+import org.apache.hc.client5.http.classic.methods.HttpUriRequestBase;
+import org.apache.hc.client5.http.config.RequestConfig;
+import org.apache.hc.client5.http.impl.DefaultHttpRequestRetryStrategy;
+import org.apache.hc.client5.http.impl.classic.CloseableHttpClient;
+import org.apache.hc.client5.http.impl.classic.HttpClientBuilder;
+import org.apache.hc.client5.http.impl.io.PoolingHttpClientConnectionManagerBuilder;
+import org.apache.hc.core5.http.ClassicHttpResponse;
+import org.apache.hc.core5.http.ConnectionRequestTimeoutException;
+import org.apache.hc.core5.http.HttpHost;
+import org.apache.hc.core5.http.io.EofSensorInputStream;
+import org.apache.hc.core5.http.io.entity.AbstractHttpEntity;
+import org.apache.hc.core5.util.TimeValue;
+import org.junit.jupiter.api.Test;
+import org.junit.jupiter.params.ParameterizedTest;
+import org.junit.jupiter.params.provider.CsvSource;
+import org.springframework.http.client.ClientHttpRequestFactory;
+import org.springframework.http.client.HttpComponentsClientHttpRequestFactory;
+import org.springframework.web.client.HttpServerErrorException;
+import org.springframework.web.client.RestClient;
+
+class HttpClientTest extends AdapterContract {
+  @Override
+  Caller create(Settings settings) {
+    return new ApacheCaller(build(settings, builder -> builder));
+  }
+
+  /** Spring's guard has its own name, so a second count would show under either. */
+  @ParameterizedTest
+  @CsvSource({"true, true", "true, false", "false, true", "false, false"})
+  void underSpringsGuardACallCountsOnceAndIsBalanced(boolean isInterceptor, boolean isNamed) throws Exception {
+    List<Pod> pods = pods();
+    String service = isNamed ? "shop" : pods.get(0).service();
+    BreakerInterceptor breaker = isNamed ? new BreakerInterceptor(client, request -> service) : new BreakerInterceptor(client);
+    ClientHttpRequestFactory factory = new HttpComponentsClientHttpRequestFactory(
+        keep(build(new Settings(Mode.BALANCED, addresses(pods), 0, PATIENT), builder -> builder)));
+    RestClient rest = isInterceptor ? RestClient.builder().requestFactory(factory).requestInterceptor(breaker).build()
+        : RestClient.builder().requestFactory(breaker.around(factory)).build();
+    RestClient.RequestHeadersSpec<?> request = rest.get().uri(pods.get(0).url("/"));
+    request.retrieve().body(String.class);
+    inUse(pods).isSick = true;
+    assertThrows(HttpServerErrorException.class, () -> request.retrieve().body(String.class));
+    for (int call = 0; call < 3; call++) {
+      assertEquals("ok ", request.retrieve().body(String.class));
+    }
+    assertEquals("success http_500 success success success", outcomes(service));
+    assertTrue(client.outcomes(service).get(1).classes().contains("HttpServerErrorException"));
+    assertEquals(isNamed, client.outcomes(pods.get(0).service()).isEmpty());
+  }
+
+  @Test
+  void strategyThatRetriesEverythingDoesNotRetryARejection() throws Exception {
+    Pod first = pod();
+    Pod second = pod();
+    client.openBreaker(second.service());
+    Caller caller = balanced(builder -> builder.setRetryStrategy(
+        new DefaultHttpRequestRetryStrategy(5, TimeValue.ofMilliseconds(1), List.of(), List.of()) {}));
+    assertThrows(HttpHostConnectException.class, () -> caller.get(second.url("/")));
+    assertThrows(HttpHostConnectException.class, () -> caller.get(first.url("/redirect?" + second.url("/"))));
+    assertEquals(2, client.rejections(second.service()));
+  }
+
+  @Test
+  void ownReuseStrategyStillApplies() throws Exception {
+    Pod pod = pod();
+    Caller caller = balanced(builder -> builder.setConnectionReuseStrategy((request, response, context) -> false)
+        .disableRedirectHandling().disableAutomaticRetries());
+    caller.status(pod.url("/"));
+    caller.status(pod.url("/"));
+    assertEquals(2, pod.connections.size());
+    assertEquals("success success", outcomes(pod.service()));
+  }
+
+  @Test
+  void fullPoolIsAPoolTimeoutAndDownloadsCanBeAborted() throws Exception {
+    Pod pod = pod();
+    Caller caller = balanced(builder -> builder.setDefaultRequestConfig(
+        RequestConfig.custom().setConnectionRequestTimeout(50, TimeUnit.MILLISECONDS).build()));
+    String url = pod.url("/stream?text/plain");
+    List<Reply> open = List.of(caller.get(url), caller.get(url), caller.get(url), caller.get(url));
+    assertThrows(ConnectionRequestTimeoutException.class, () -> caller.get(url));
+    for (Reply reply : open) {
+      assertInstanceOf(EofSensorInputStream.class, reply.body()).abort();
+    }
+    assertEquals("pool_timeout success success success success", outcomes(pod.service()));
+    assertEquals(200, caller.status(pod.url("/")));
+  }
+
+  private Caller balanced(UnaryOperator<HttpClientBuilder> customize) {
+    return keep(new ApacheCaller(build(new Settings(Mode.BALANCED, LOOPBACK, 0, PATIENT), customize)));
+  }
+
+  /** All versions have this way to set up TLS, and the recent ones deprecate it. */
+  @SuppressWarnings("deprecation")
+  private CloseableHttpClient build(Settings settings, UnaryOperator<HttpClientBuilder> customize) {
+    HttpClientBreaker guard = new HttpClientBreaker(client);
+    HttpClientBreaker breaker = settings.mode() == Mode.BALANCED ? guard.balance() : guard;
+    DnsResolver resolver = new FixedResolver(settings.addresses());
+    HttpClientBuilder builder = HttpClientBuilder.create()
+        .setConnectionManager(PoolingHttpClientConnectionManagerBuilder.create().setMaxConnPerRoute(4)
+            .setDnsResolver(settings.mode() == Mode.PLAIN ? resolver : breaker.resolver(resolver))
+            .setSSLSocketFactory(new org.apache.hc.client5.http.ssl.SSLConnectionSocketFactory(Pod.TLS.sslContext())).build())
+        .setDefaultRequestConfig(
+            RequestConfig.custom().setResponseTimeout(settings.timeout().toMillis(), TimeUnit.MILLISECONDS).build())
+        .setRetryStrategy(new DefaultHttpRequestRetryStrategy(1, TimeValue.ofMilliseconds(1)))
+        .setProxy(settings.proxyPort() == 0 ? null : new HttpHost("127.0.0.1", settings.proxyPort()));
+    return customize.apply(settings.mode() == Mode.PLAIN ? builder : breaker.guard(builder)).build();
+  }
+
+  private record FixedResolver(List<InetAddress> addresses) implements DnsResolver {
+    @Override
+    public InetAddress[] resolve(String host) {
+      return addresses.toArray(InetAddress[]::new);
+    }
+
+    @Override
+    public String resolveCanonicalHostname(String host) {
+      return host;
+    }
+  }
+
+  private record ApacheCaller(CloseableHttpClient http) implements Caller {
+    @Override
+    public Reply send(String method, String url, Source source, Consumer<Runnable> started) throws IOException {
+      HttpUriRequestBase request = new HttpUriRequestBase(method, URI.create(url));
+      request.setEntity(source == null ? null : new Body(source));
+      started.accept(request::cancel);
+      ClassicHttpResponse response = http.executeOpen(null, request, null);
+      InputStream body = response.getEntity() == null ? InputStream.nullInputStream() : response.getEntity().getContent();
+      return new Reply(response.getCode(), Stream.of(response.getHeaders()).map(Object::toString).toList(), body, response);
+    }
+
+    @Override
+    public void close() throws IOException {
+      http.close();
+    }
+  }
+
+  private static final class Body extends AbstractHttpEntity {
+    private final Caller.Source source;
+
+    Body(Caller.Source source) {
+      super("text/plain", null);
+      this.source = source;
+    }
+
+    @Override
+    public void writeTo(OutputStream out) throws IOException {
+      source.writeTo(out);
+    }
+
+    @Override
+    public InputStream getContent() {
+      throw new UnsupportedOperationException("the body can only be written");
+    }
+
+    @Override
+    public long getContentLength() {
+      return -1;
+    }
+
+    @Override
+    public boolean isStreaming() {
+      return true;
+    }
+
+    @Override
+    public void close() {}
+  }
+}

@@ -1,0 +1,273 @@
+package breakerd.http;
+
+import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertInstanceOf;
+import static org.junit.jupiter.api.Assertions.assertThrows;
+
+import breakerd.RejectedException;
+import breakerd.http.Caller.Mode;
+import breakerd.http.Caller.Settings;
+import breakerd.okhttp.OkHttpBreaker;
+import java.io.File;
+import java.io.IOException;
+import java.io.InterruptedIOException;
+import java.net.ConnectException;
+import java.net.InetAddress;
+import java.net.InetSocketAddress;
+import java.net.Proxy;
+import java.time.Duration;
+import java.util.Collections;
+import java.util.List;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.CopyOnWriteArrayList;
+import java.util.concurrent.ExecutorService;
+import java.util.concurrent.Executors;
+import java.util.concurrent.Future;
+import java.util.concurrent.Semaphore;
+import java.util.function.Consumer;
+import okhttp3.Cache;
+import okhttp3.CacheControl;
+import okhttp3.Call;
+import okhttp3.Callback;
+import okhttp3.MediaType;
+import okhttp3.OkHttpClient;
+import okhttp3.Protocol;
+import okhttp3.Request;
+import okhttp3.RequestBody;
+import okhttp3.Response;
+import okhttp3.WebSocket;
+import okhttp3.WebSocketListener;
+import okhttp3.mockwebserver.Dispatcher;
+import okhttp3.mockwebserver.MockResponse;
+import okhttp3.mockwebserver.MockWebServer;
+import okhttp3.mockwebserver.RecordedRequest;
+import okhttp3.mockwebserver.SocketPolicy;
+import okio.BufferedSink;
+import org.junit.jupiter.api.Test;
+import org.junit.jupiter.api.io.TempDir;
+
+class OkHttpTest extends AdapterContract {
+  private static final int INTERNAL_ERROR = 2;
+
+  /** The position of each HTTP/2 request on its connection. */
+  private final List<Integer> positions = new CopyOnWriteArrayList<>();
+
+  private final Semaphore hanging = new Semaphore(0);
+  private final Semaphore resume = new Semaphore(0);
+  private volatile boolean resets;
+
+  @Override
+  Caller create(Settings settings) {
+    OkHttpClient http = builder(settings).build();
+    OkHttpBreaker breaker = new OkHttpBreaker(client);
+    return new OkCaller(switch (settings.mode()) {
+      case PLAIN -> http;
+      case GUARDED -> breaker.guard(http);
+      case BALANCED -> breaker.balance().guard(http);
+    });
+  }
+
+  @Test
+  void enqueuedRejectionReachesOnFailureAndKeepsTheThread() throws Exception {
+    Pod pod = pod();
+    client.openBreaker(pod.service());
+    ExecutorService dispatcher = Executors.newSingleThreadExecutor();
+    keep(dispatcher::shutdownNow);
+    Thread before = dispatcher.submit(Thread::currentThread).get();
+    CompletableFuture<Object> ending = new CompletableFuture<>();
+    OkHttpClient http = balanced(builder().dispatcher(new okhttp3.Dispatcher(dispatcher))).http();
+    http.newCall(new Request.Builder().url(pod.url("/")).build()).enqueue(new Callback() {
+      @Override
+      public void onFailure(Call call, IOException error) {
+        ending.complete(error);
+      }
+
+      @Override
+      public void onResponse(Call call, Response response) {
+        ending.complete(response);
+      }
+    });
+    assertInstanceOf(RejectedException.class, assertInstanceOf(ConnectException.class, ending.get()).getCause());
+    assertEquals(before, dispatcher.submit(Thread::currentThread).get());
+  }
+
+  @Test
+  void callTimeoutIsATimeout() throws Exception {
+    Pod pod = pod();
+    Caller caller = balanced(builder().callTimeout(Duration.ofSeconds(1)));
+    assertEquals("timeout", assertThrows(InterruptedIOException.class, () -> caller.get(pod.url("/hang"))).getMessage());
+    assertEquals("timeout", outcomes(pod.service()));
+  }
+
+  @Test
+  void cacheIsNeitherCountedNorRejected(@TempDir File directory) throws Exception {
+    Pod pod = pod();
+    OkCaller caller = balanced(builder().cache(keep(new Cache(directory, 1 << 20))));
+    assertEquals(200, caller.status(pod.url("/cached")));
+    assertEquals(200, caller.status(pod.url("/cached")));
+    Request uncached = new Request.Builder().url(pod.url("/")).cacheControl(CacheControl.FORCE_CACHE).build();
+    assertEquals(504, keep(caller.http().newCall(uncached).execute()).code());
+    client.openBreaker(pod.service());
+    assertEquals(200, caller.status(pod.url("/cached")));
+    assertThrows(ConnectException.class, () -> caller.get(pod.url("/")));
+    assertEquals("success", outcomes(pod.service()));
+    assertEquals(1, pod.requests.size());
+  }
+
+  @Test
+  void functionNamesTheServiceUnlessItFails() throws Exception {
+    Pod pod = pod();
+    Caller caller = keep(new OkCaller(new OkHttpBreaker(client, request -> request.url().query()).guard(builder().build())));
+    caller.status(pod.url("/?shop"));
+    caller.status(pod.url("/"));
+    assertEquals(List.of("success", "success"), List.of(outcomes("shop"), outcomes(pod.service())));
+  }
+
+  @Test
+  void webSocketOpensAndCountsOnce() throws Exception {
+    MockWebServer server = keep(new MockWebServer());
+    server.enqueue(new MockResponse().withWebSocketUpgrade(new WebSocketListener() {
+      @Override
+      public void onOpen(WebSocket socket, Response response) {
+        socket.send("hello");
+      }
+    }));
+    server.start(InetAddress.getLoopbackAddress(), 0);
+    CompletableFuture<String> message = new CompletableFuture<>();
+    Request request = new Request.Builder().url("http://shop.test:" + server.getPort()).build();
+    keep(balanced(builder()).http().newWebSocket(request, new WebSocketListener() {
+      @Override
+      public void onMessage(WebSocket socket, String text) {
+        message.complete(text);
+      }
+    })::cancel);
+    assertEquals("hello", message.get());
+    assertEquals("success", outcomes("shop.test:" + server.getPort()));
+  }
+
+  @Test
+  void redirectOnARetiredConnectionRepeatsNoRequest() throws Exception {
+    Pod first = pod();
+    Pod second = pod();
+    Caller caller = caller(Mode.BALANCED);
+    caller.status(second.url("/status?500"));
+    caller.send("POST", first.url("/redirect?" + second.url("/")), out -> out.write('a'), cancel -> {}).text();
+    caller.status(second.url("/"));
+    assertEquals(List.of(1, 3, 2), List.of(first.requests.size(), second.requests.size(), second.connections.size()));
+  }
+
+  @Test
+  void idleHttp2ConnectionIsClosedAfterAFailureOrAReset() throws Exception {
+    String origin = http2Server();
+    Caller caller = balanced(builder().retryOnConnectionFailure(false));
+    caller.status(origin + "/");
+    caller.status(origin + "/status?500");
+    caller.status(origin + "/");
+    resets = true;
+    assertThrows(IOException.class, () -> caller.get(origin + "/"));
+    resets = false;
+    caller.status(origin + "/");
+    assertEquals("success http_500 success connect success", outcomes(origin.replace("https://", "")));
+    // Only some versions of the server record the request that it resets.
+    assertEquals(List.of(0, 1, 0), positions.subList(0, 3));
+    assertEquals(0, positions.get(positions.size() - 1));
+  }
+
+  @Test
+  void busyHttp2ConnectionDrains() throws Exception {
+    String origin = http2Server();
+    Caller caller = balanced(builder().retryOnConnectionFailure(false));
+    Future<Integer> slow = threads.submit(() -> caller.status(origin + "/hang"));
+    hanging.acquire();
+    for (String path : List.of("/status?500", "/", "/")) {
+      caller.status(origin + path);
+    }
+    resume.release();
+    assertEquals(200, slow.get());
+    assertEquals(List.of(0, 1, 2, 0), positions);
+  }
+
+  @Test
+  void retiringInterruptsNoParallelHttp2Call() throws Exception {
+    assertEquals(Collections.nCopies(4, 10), inParallel(balanced(builder().retryOnConnectionFailure(false)), http2Server()));
+    assertEquals(4 * 50, positions.size());
+  }
+
+  private String http2Server() throws IOException {
+    MockWebServer server = keep(new MockWebServer());
+    server.useHttps(Pod.TLS.sslSocketFactory(), false);
+    server.setProtocols(List.of(Protocol.HTTP_2, Protocol.HTTP_1_1));
+    server.setDispatcher(new Dispatcher() {
+      @Override
+      public MockResponse dispatch(RecordedRequest request) throws InterruptedException {
+        positions.add(request.getSequenceNumber());
+        if ("/hang".equals(request.getPath())) {
+          hanging.release();
+          resume.acquire();
+        }
+        return new MockResponse().setResponseCode("/status?500".equals(request.getPath()) ? 500 : 200).setBody("ok");
+      }
+
+      @Override
+      public MockResponse peek() {
+        return new MockResponse().setSocketPolicy(resets ? SocketPolicy.RESET_STREAM_AT_START : SocketPolicy.KEEP_OPEN)
+            .setHttp2ErrorCode(INTERNAL_ERROR);
+      }
+    });
+    server.start(InetAddress.getLoopbackAddress(), 0);
+    return "https://shop.test:" + server.getPort();
+  }
+
+  private OkCaller balanced(OkHttpClient.Builder builder) {
+    return keep(new OkCaller(new OkHttpBreaker(client).balance().guard(builder.build())));
+  }
+
+  private static OkHttpClient.Builder builder() {
+    return builder(new Settings(Mode.PLAIN, LOOPBACK, 0, PATIENT));
+  }
+
+  private static OkHttpClient.Builder builder(Settings settings) {
+    InetSocketAddress proxy = new InetSocketAddress("127.0.0.1", settings.proxyPort());
+    return new OkHttpClient.Builder().dns(host -> settings.addresses()).readTimeout(settings.timeout())
+        .proxy(settings.proxyPort() == 0 ? Proxy.NO_PROXY : new Proxy(Proxy.Type.HTTP, proxy))
+        .sslSocketFactory(Pod.TLS.sslSocketFactory(), Pod.TLS.trustManager());
+  }
+
+  private record OkCaller(OkHttpClient http) implements Caller {
+    @Override
+    public Reply send(String method, String url, Source source, Consumer<Runnable> started) throws IOException {
+      Call call = http.newCall(new Request.Builder().url(url).method(method, source == null ? null : new Body(source)).build());
+      started.accept(call::cancel);
+      Response response = call.execute();
+      return new Reply(response.code(), response.headers().toString().lines().toList(), response.body().byteStream(), response);
+    }
+
+    @Override
+    public void close() {
+      http.connectionPool().evictAll();
+    }
+  }
+
+  private static final class Body extends RequestBody {
+    private final Caller.Source source;
+
+    Body(Caller.Source source) {
+      this.source = source;
+    }
+
+    @Override
+    public MediaType contentType() {
+      return MediaType.get("text/plain");
+    }
+
+    @Override
+    public boolean isOneShot() {
+      return true;
+    }
+
+    @Override
+    public void writeTo(BufferedSink sink) throws IOException {
+      source.writeTo(sink.outputStream());
+    }
+  }
+}

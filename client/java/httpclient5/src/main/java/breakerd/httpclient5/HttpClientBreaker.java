@@ -1,0 +1,119 @@
+package breakerd.httpclient5;
+
+import breakerd.BreakerClient;
+import breakerd.HttpBalancer;
+import breakerd.HttpCall;
+import breakerd.HttpTarget;
+import breakerd.Outcome;
+import breakerd.RejectedException;
+import java.io.IOException;
+import java.util.function.Function;
+import org.apache.hc.client5.http.DnsResolver;
+import org.apache.hc.client5.http.HttpHostConnectException;
+import org.apache.hc.client5.http.classic.ExecChain;
+import org.apache.hc.client5.http.impl.ChainElement;
+import org.apache.hc.client5.http.impl.classic.HttpClientBuilder;
+import org.apache.hc.core5.concurrent.CancellableDependency;
+import org.apache.hc.core5.http.ClassicHttpRequest;
+import org.apache.hc.core5.http.ClassicHttpResponse;
+import org.apache.hc.core5.http.HttpException;
+import org.apache.hc.core5.http.HttpHost;
+import org.apache.hc.core5.http.HttpRequest;
+
+/**
+ * Guards the requests of Apache's classic HttpClient 5. A request, its redirects within the service and the client's own retries
+ * are one call, which ends with its body. A rejection is an {@link HttpHostConnectException} whose cause is the
+ * {@link RejectedException}.
+ */
+public final class HttpClientBreaker {
+  private final BreakerClient client;
+
+  /** Null if each host is a service. */
+  private final Function<HttpRequest, String> name;
+
+  /** Null without {@link #balance}. */
+  private final HttpBalancer balancer;
+
+  /** Treats each host as a service, with its port unless that is the scheme's default. */
+  public HttpClientBreaker(BreakerClient client) {
+    this(client, null, null);
+  }
+
+  /** Names the service of each request with a function. If that throws or returns null, the host is the service. */
+  public HttpClientBreaker(BreakerClient client, Function<HttpRequest, String> name) {
+    this(client, name, null);
+  }
+
+  private HttpClientBreaker(BreakerClient client, Function<HttpRequest, String> name, HttpBalancer balancer) {
+    this.client = client;
+    this.name = name;
+    this.balancer = balancer;
+  }
+
+  /** Returns a breaker that also retires bad connections. To avoid sick addresses, it needs its {@link #resolver} too. */
+  public HttpClientBreaker balance() {
+    return new HttpClientBreaker(client, name, new HttpBalancer());
+  }
+
+  /** Returns a resolver for the connection manager. With {@link #balance}, it orders the given one's answers by weight. */
+  public DnsResolver resolver(DnsResolver resolver) {
+    return balancer == null ? resolver : new OrderedResolver(balancer, resolver);
+  }
+
+  /** Adds the guard to a builder, and returns that. It replaces none of the builder's settings. */
+  public HttpClientBuilder guard(HttpClientBuilder builder) {
+    builder.addExecInterceptorFirst("breakerd", this::call)
+        .addExecInterceptorBefore(ChainElement.CONNECT.name(), "breakerd-request", this::request)
+        .addRequestInterceptorLast((request, entity, context) -> Entities.observeUpload(request));
+    if (balancer != null) {
+      Connections connections = new Connections(balancer);
+      builder.addExecInterceptorAfter(ChainElement.CONNECT.name(), "breakerd-balance", connections)
+          .addResponseInterceptorLast(connections);
+    }
+    return builder;
+  }
+
+  private ClassicHttpResponse call(ClassicHttpRequest request, ExecChain.Scope scope, ExecChain chain)
+      throws IOException, HttpException {
+    try {
+      HttpCall call = new HttpCall(client, targetOf(request, scope), Entities.header(request, "Accept"),
+          classifier(scope.originalRequest));
+      ClassicHttpResponse response = call.<ClassicHttpResponse, HttpException>send(() -> chain.proceed(request, scope));
+      call.answer(response.getCode(), header -> Entities.header(response, header), Entities.hasBody(response))
+          .ifPresent(watch -> Entities.observeDownload(response, watch));
+      return response;
+    } catch (RejectedException rejected) {
+      throw (IOException) new HttpHostConnectException(rejected.getMessage(), scope.route.getTargetHost()).initCause(rejected);
+    }
+  }
+
+  /** Sees each request before it gets a connection. A rejection here is unchecked, so the client does not retry it. */
+  private ClassicHttpResponse request(ClassicHttpRequest request, ExecChain.Scope scope, ExecChain chain)
+      throws IOException, HttpException {
+    HttpCall call = HttpCall.current();
+    if (call == null) {
+      return chain.proceed(request, scope);
+    }
+    call.enter(targetOf(request, scope));
+    try {
+      return chain.proceed(request, scope);
+    } catch (IOException error) {
+      call.reportUnreachable(error);
+      throw error;
+    } finally {
+      Entities.restoreUpload(request);
+    }
+  }
+
+  private HttpTarget targetOf(HttpRequest request, ExecChain.Scope scope) {
+    HttpHost host = scope.route.getTargetHost();
+    HttpTarget target = HttpTarget.of(host.getSchemeName(), host.getHostName(), host.getPort());
+    return name == null ? target : target.named(() -> name.apply(request));
+  }
+
+  /** A cancellation closes the socket, so its exception looks like that of a lost connection. */
+  private static Function<Throwable, Outcome> classifier(HttpRequest request) {
+    return error ->
+        request instanceof CancellableDependency own && own.isCancelled() ? Outcome.ABANDONED : Outcome.ofException(error);
+  }
+}
