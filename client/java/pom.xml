@@ -3,7 +3,7 @@
   <modelVersion>4.0.0</modelVersion>
   <groupId>breakerd</groupId>
   <artifactId>breakerd-parent</artifactId>
-  <version>0.2.3</version>
+  <version>0.2.4</version>
   <packaging>pom</packaging>
   <description>Guards calls with the circuit breakers of the host's breakerd agent</description>
   <licenses>
@@ -185,6 +185,17 @@
                 <configuration>
                   <file>${project.build.directory}/${project.build.finalName}.jar</file>
                   <pomFile>${project.build.directory}/earlier-versions/0.2.2.xml</pomFile>
+                </configuration>
+              </execution>
+              <execution>
+                <id>version-0.2.3</id>
+                <phase>${earlier.phase}</phase>
+                <goals>
+                  <goal>install-file</goal>
+                </goals>
+                <configuration>
+                  <file>${project.build.directory}/${project.build.finalName}.jar</file>
+                  <pomFile>${project.build.directory}/earlier-versions/0.2.3.xml</pomFile>
                 </configuration>
               </execution>
             </executions>

@@ -18,8 +18,8 @@ PUBLIC_MODULES = {"__init__", "gunicorn", "testing"}
 @cache
 def internal_pattern(root: Path) -> re.Pattern[str]:
     """Matches text, so that it also covers patch targets and the programs that tests run in subprocesses."""
-    sources = list(root.glob("breakerd/*.py"))
-    modules = "|".join({path.stem for path in sources} - PUBLIC_MODULES)
+    sources = list(root.glob("breakerd/**/*.py"))
+    modules = "|".join({Path(path.relative_to(root).parts[1]).stem for path in sources} - PUBLIC_MODULES)
     private = "|".join({name for path in sources for name in re.findall(r"(?:self\.|def )(_[a-z]\w*)", path.read_text())})
     patterns = [
         rf"\bbreakerd\.({modules})\b",
