@@ -63,7 +63,7 @@ pub struct Run {
     latest: MonoTime,
     own: Counts,
     of_peers: BTreeMap<HostId, Counts>,
-    /// Whether any instance answered shortly before its latest call.
+    /// Whether any instance answered shortly before its latest call, and no other one failed between that answer and the next.
     follows_answer: bool,
     is_named: bool,
     /// Whether a peer names it, and so must hear of its end.
@@ -186,6 +186,10 @@ impl Runs {
     }
 
     fn extend(&mut self, now: MonoTime, name: &Instance, counts: Counts) -> &mut Run {
+        let mut is_alone = true;
+        for (_, other) in self.runs.iter_mut().filter(|(other, run)| *other != name && run.latest > self.answered_at) {
+            (other.follows_answer, is_alone) = (false, false);
+        }
         let run = self.runs.entry(Instance::clone(name)).or_insert_with(|| Run::new(now));
         // Calls that fail together have one cause, and in an outage no sibling answers between them.
         let is_repeat = now.since(run.repeated_at) >= HUNG_AFTER && self.answered_at > run.latest;
@@ -194,7 +198,7 @@ impl Runs {
             (run.chance, run.repeated_at) = (run.chance * usually / self.usual.calls().max(1.0), now);
         }
         (run.latest, run.own) = (now, run.own + counts);
-        run.follows_answer = now.since(self.answered_at) < AROUND;
+        run.follows_answer = is_alone && now.since(self.answered_at) < AROUND;
         if run.is_known_to_peers {
             self.unshared.insert(Instance::clone(name));
         }

@@ -122,10 +122,29 @@ fn one_chance_failure_names_nothing() {
 
 #[test]
 fn an_outage_of_all_pods_leaves_none_named() {
-    for mut cluster in clusters() {
-        cluster.run(40, |_, _, _| true);
-        let naming = cluster.run(100, |_, _, _| false);
-        assert!(naming[45..].iter().all(|naming| *naming == 0), "{naming:?}");
+    for seconds in [2, 3, 5, 40] {
+        for mut cluster in clusters() {
+            cluster.run(seconds, |_, _, _| true);
+            let naming = cluster.run(100, |_, _, _| false);
+            assert!(naming[45..].iter().all(|naming| *naming == 0), "{seconds} s: {naming:?}");
+        }
+    }
+}
+
+/// The first pod that answers again gets all further calls, so the others look worse than it.
+#[test]
+fn a_brief_outage_of_all_pods_leaves_no_run_named_for_a_busy_caller() {
+    let mut siblings = Siblings::new(MonoTime::START);
+    for step in 0..1_200 {
+        let now = MonoTime::from_millis(step * 50);
+        let is_down = (400..440).contains(&step);
+        siblings.offer(now, 4);
+        let pod = if is_down { step % 4 } else { 0 };
+        siblings.record(now, &pod.to_string(), if is_down { FAILED } else { answer(20) }, 1);
+        if step % 5 == 0 {
+            siblings.review(now);
+        }
+        assert!(["1", "2", "3"].iter().all(|pod| siblings.outliers.runs.named(pod).is_none()), "{step}");
     }
 }
 
