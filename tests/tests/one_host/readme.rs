@@ -24,7 +24,8 @@ fn readme() -> String {
 
 fn walk() -> Vec<Step> {
     let page = std::fs::read_to_string(root().join("agent/docs/commands.md")).expect("there is a page on commands");
-    let section = page.split("\n## ").find(|section| section.starts_with("Watch a breaker trip")).expect("it has a walk");
+    let section =
+        page.split("\n## ").find(|section| section.starts_with("Watch a breaker trip")).expect("it has a walk");
     let blocks = section.split("```").skip(1).step_by(2);
     let mut steps: Vec<Step> = Vec::new();
     for line in blocks.filter(|block| block.contains("\n$ ")).flat_map(|block| block.lines().skip(1)) {
