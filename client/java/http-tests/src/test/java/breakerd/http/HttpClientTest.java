@@ -84,6 +84,17 @@ class HttpClientTest extends AdapterContract {
   }
 
   @Test
+  void callOnAClosedClientIsNoFailureOfTheService() throws Exception {
+    Pod pod = pod();
+    CloseableHttpClient http = build(new Settings(Mode.BALANCED, LOOPBACK, 0, PATIENT), builder -> builder);
+    Caller caller = new ApacheCaller(http);
+    assertEquals(200, caller.status(pod.url("/")));
+    http.close();
+    assertThrows(IllegalStateException.class, () -> caller.status(pod.url("/")));
+    assertEquals("success cancelled", outcomes(pod.service()));
+  }
+
+  @Test
   void ownReuseStrategyStillApplies() throws Exception {
     Pod pod = pod();
     Caller caller = balanced(builder -> builder.setConnectionReuseStrategy((request, response, context) -> false)

@@ -111,9 +111,16 @@ public final class HttpClientBreaker {
     return name == null ? target : target.named(() -> name.apply(request));
   }
 
-  /** A cancellation closes the socket, so its exception looks like that of a lost connection. */
+  /**
+   * A cancellation closes the socket, so its exception looks like that of a lost connection. A client that has been closed
+   * throws {@link IllegalStateException}, which says nothing about the service.
+   */
   private static Function<Throwable, Outcome> classifier(HttpRequest request) {
-    return error ->
-        request instanceof CancellableDependency own && own.isCancelled() ? Outcome.ABANDONED : Outcome.ofException(error);
+    return error -> {
+      if (request instanceof CancellableDependency own && own.isCancelled()) {
+        return Outcome.ABANDONED;
+      }
+      return error instanceof IllegalStateException ? Outcome.CANCELLED : Outcome.ofException(error);
+    };
   }
 }
