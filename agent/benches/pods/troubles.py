@@ -31,7 +31,9 @@ class Deployment:
     def hide_pods(self) -> None:
         """Lists one address instead, which picks a pod for each connection."""
         address = f"{self._addresses[0].rpartition('.')[0]}.100"
-        self._site.spawn("forwarder", sys.executable, ROOT / "agent/benches/pods/forwarder.py", address, *self._addresses[:PODS])
+        self._site.spawn(
+            "forwarder", sys.executable, ROOT / "agent/benches/pods/forwarder.py", address, *self._addresses[:PODS]
+        )
         self._publish([address])
 
 
