@@ -91,7 +91,7 @@ class HttpClientTest extends AdapterContract {
     assertEquals(200, caller.status(pod.url("/")));
     http.close();
     assertThrows(IllegalStateException.class, () -> caller.status(pod.url("/")));
-    assertEquals("success cancelled", outcomes(pod.service()));
+    assertEquals("success", outcomes(pod.service()));
   }
 
   @Test
