@@ -39,7 +39,8 @@ const guarded = new WeakSet<ClientRequest>();
  * A rejected request fails like a refused connection, with the code `ECONNREFUSED`. `rejectionOf` finds the rejection in
  * that error, and in the errors that wrap it.
  *
- * A request gets its permit before it queues for one of `maxSockets`. A timeout in that queue is a `pool_timeout`.
+ * A request gets its permit before it queues for one of `maxSockets`. The policy's timeout in that queue is a
+ * `pool_timeout`.
  */
 export function guardAgent<A extends Agent>(client: Client, agent: A, options: AgentOptions = {}): A {
   if (!hasMethod(client, "service")) throw new TypeError("guardAgent needs a Client as its first argument");

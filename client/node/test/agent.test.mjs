@@ -70,7 +70,7 @@ for (const [mode, options] of Object.entries(MODES)) {
   });
 
   check(
-    "a request that ends in the queue is no fault of the service",
+    "a request that ends in the queue frees its permit, and is no fault of the service",
     async (site) => {
       let held;
       site.handle = (request, response) => (held = response);
@@ -78,15 +78,16 @@ for (const [mode, options] of Object.entries(MODES)) {
       await until(() => held);
       await errorOf(site.get("", { timeout: 100, maxRedirects: 0 }));
       await errorOf(site.get("", { signal: AbortSignal.timeout(100) }));
+      await until(async () => (await site.agent.inFlight()) === 1);
       const cancelled = site.request().end();
       await until(() => Object.values(site.pool.requests).flat().includes(cancelled));
       const failed = once(cancelled.destroy(), "error");
       held.end();
       await Promise.all([first, failed]);
-      const reports = (await kinds(site.agent, 3)).replace("cancelled,", "");
-      assert.deepEqual([reports, site.sockets.length], ["pool_timeout,pool_timeout,success", 1]);
+      const results = (await site.agent.results(4)).split(",").sort().join();
+      assert.deepEqual([results, site.sockets.length], ["cancelled,cancelled,cancelled,success", 1]);
     },
-    { pool: { maxSockets: 1 } },
+    { pool: { maxSockets: 1 }, permits: "required" },
   );
 }
 
@@ -114,6 +115,22 @@ test("the policy's timeout ends a hang, also in the body", async (context) => {
   for (const client of Object.values(CLIENTS))
     assert.equal((await errorOf(client(`${site.url}/body`, site.pool))).code, "ETIMEDOUT");
   assert.equal(await site.agent.results(3), "timeout,timeout,timeout");
+});
+
+test("the policy's timeout in the queue is a pool_timeout", async (context) => {
+  const site = await startSite(context, { permits: "required", timeoutMs: 200, pool: { maxSockets: 1 } });
+  site.handle = (request, response) => response.writeHead(200, { "content-type": "text/event-stream" }).write("x");
+  const [stream] = await once(site.request().end(), "response");
+  const failed = once(site.request().end(), "error");
+  assert.equal(await kinds(site.agent, 2), "success,pool_timeout");
+  stream.destroy();
+  assert.equal((await failed)[0].code, "ETIMEDOUT");
+});
+
+test("a request that is destroyed before it has its socket is no failure", async (context) => {
+  const site = await startSite(context);
+  await once(site.request().destroy(new Error("the file is unreadable")), "error");
+  assert.equal(await site.agent.results(), "cancelled");
 });
 
 test("a request that is destroyed at its socket's timeout is a timeout", async (context) => {

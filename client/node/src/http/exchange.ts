@@ -17,8 +17,11 @@ import { Flow } from "./flow";
 import type { Redirect } from "./redirect";
 import { beforeResponse } from "./responses";
 
-/** No event shows that an upload has begun to wait for the service. This is well below the time of a stall. */
-const UPLOAD_CHECK_MS = 50;
+/**
+ * No event shows that an upload has begun to wait for the service, or that a request without a socket was destroyed. So
+ * both are checked at this interval, which is well below the time of a stall.
+ */
+const CHECK_MS = 50;
 const POOL_TIMEOUT: Outcome = { result: "timeout", kind: "pool_timeout" };
 const TRUNCATED: Outcome = { result: "failure", kind: "connection_closed" };
 
@@ -29,10 +32,11 @@ export class Exchange {
   private stream: StreamWatch | undefined;
   private waiting: AbortController | undefined;
   private timer: NodeJS.Timeout | undefined;
-  private uploadTimer: NodeJS.Timeout | undefined;
+  private checkTimer: NodeJS.Timeout | undefined;
   /** Whether the socket's own timeout has passed since its latest data. */
   private isSilent = false;
   private hasBegun = false;
+  private wasQueued = false;
   private hasEnded = false;
 
   constructor(
@@ -42,17 +46,11 @@ export class Exchange {
     private readonly redirect: Redirect,
   ) {
     this.flow = new Flow(permit);
-    // A request without a socket emits nothing when it is destroyed, and would keep its permit.
-    const destroy = request.destroy.bind(request);
-    request.destroy = (reason) => {
-      this.waiting?.abort(reason);
-      this.cancel(reason);
-      return destroy(reason);
-    };
   }
 
   /** Is aborted when the caller destroys the request. It is costly, so only a call that waits has one. */
   get signal(): AbortSignal {
+    if (!this.waiting) this.checkLater(this.checkDestroyed);
     return (this.waiting ??= new AbortController()).signal;
   }
 
@@ -64,10 +62,29 @@ export class Exchange {
     request.prependListener("close", this.onClose.bind(this));
     beforeResponse(request, this.onResponse.bind(this));
     this.waitFor("service");
+    // This runs just before Node hands over a socket that it has at once.
+    process.nextTick(() => {
+      const queues = Object.values(this.pool.requests) as unknown[][];
+      this.wasQueued = queues.some((queue) => queue.lastIndexOf(request) >= 0);
+      this.checkDestroyed();
+    });
   }
+
+  private checkLater(check: () => void): void {
+    clearTimeout(this.checkTimer);
+    this.checkTimer = setTimeout(check, CHECK_MS).unref();
+  }
+
+  private readonly checkDestroyed = (): void => {
+    if (this.request.destroyed) {
+      this.waiting?.abort();
+      this.cancel(undefined);
+    } else if (!this.hasEnded) this.checkLater(this.checkDestroyed);
+  };
 
   private onSocket(socket: Socket): void {
     const { request } = this;
+    clearTimeout(this.checkTimer);
     this.socket = socket.prependListener("timeout", this.onSilence);
     if (acceptsStream(String(request.getHeader("accept")))) this.permit.expectStream();
     // Node closes the connection of an upgrade that has no listener.
@@ -87,7 +104,7 @@ export class Exchange {
     if (this.response || this.hasEnded) return;
     const awaitsService = request.writableEnded || request.writableLength > 0 || this.socket?.connecting === true;
     if (awaitsService !== flow.awaitsService) flow.waitFor(awaitsService ? "service" : "caller");
-    if (!request.writableEnded) this.uploadTimer = setTimeout(this.checkUpload.bind(this), UPLOAD_CHECK_MS).unref();
+    if (!request.writableEnded) this.checkLater(this.checkUpload.bind(this));
   }
 
   private onUpgrade({ statusCode = 0, headers }: IncomingMessage): void {
@@ -132,7 +149,8 @@ export class Exchange {
   };
 
   private onError(error: Error): void {
-    if (this.socket && (this.request.destroyed || this.response?.destroyed)) this.cancel(error);
+    // Node also destroys a request whose tunnel fails, which has no socket yet.
+    if ((this.socket ?? this.wasQueued) && (this.request.destroyed || this.response?.destroyed)) this.cancel(error);
     else this.end(outcomeOfTransfer(error, this.response ? "connection_closed" : "connect"));
   }
 
@@ -168,8 +186,7 @@ export class Exchange {
   private interrupted(outcome: Outcome): Outcome {
     const { request, socket, flow } = this;
     if (!this.hasBegun) return CANCELLED;
-    if (!socket && Object.values(this.pool.requests).some((queue) => (queue as unknown[]).includes(request)))
-      return outcome === TIMEOUT ? POOL_TIMEOUT : CANCELLED;
+    if (!socket && this.wasQueued) return outcome === TIMEOUT ? POOL_TIMEOUT : CANCELLED;
     // A socket gets its port after the name lookup.
     if (outcome === TIMEOUT && socket?.connecting && !socket.localPort) return OWN_FAULT;
     const isTransfer = this.response !== undefined || !request.writableEnded;
@@ -187,7 +204,7 @@ export class Exchange {
   private release(): void {
     this.hasEnded = true;
     clearTimeout(this.timer);
-    clearTimeout(this.uploadTimer);
+    clearTimeout(this.checkTimer);
     this.socket?.off("timeout", this.onSilence).off("data", this.onData).off("resume", this.onData);
   }
 }
