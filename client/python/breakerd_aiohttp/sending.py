@@ -9,11 +9,11 @@ from contextvars import ContextVar
 from time import monotonic_ns
 from typing import Any, cast
 
-from aiohttp import BytesPayload, ClientHandlerType, ClientRequest, ClientResponse, Payload
+import aiohttp
+from aiohttp import ClientHandlerType, ClientRequest, ClientResponse
 from yarl import URL
 
 import breakerd
-from breakerd.base.proxy import Proxy
 from breakerd.call.answers import within
 from breakerd.call.downloads import Progress
 from breakerd.http.exchange import Exchange
@@ -24,7 +24,7 @@ from breakerd.outcome.results import ABANDONED, SERVICE
 
 
 class Sending(Exchange):
-    """The connector and the upload find it in `sending`."""
+    """The connector finds it in `sending`. aiohttp shows a middleware no progress of an upload, so a long one is not timed."""
 
     def __init__(self, client: breakerd.Client, permit: breakerd.Permit, request: ClientRequest) -> None:
         super().__init__(permit, request)
@@ -32,13 +32,13 @@ class Sending(Exchange):
         self.request: ClientRequest | None = request  # None once it is sent, because a connection keeps its first context.
         self._queued_since: int | None = None
         self._queued_ns = 0
+        self._has_source, length = _has_source(request), request.headers.get("Content-Length", "")
+        self._is_timed = not (self._has_source or (length.isdecimal() and int(length) > TIMED_UPLOAD_MAX))
 
     async def send(self, request: ClientRequest, handler: ClientHandlerType) -> ClientResponse:
         """Returns the response once its headers have arrived."""
-        body, overrides = request.body, {}
-        if isinstance(body, Payload) and not isinstance(body, BytesPayload):
-            overrides = vars(body)
-            overrides["write_with_length"] = functools.partial(_upload, body)
+        if not self._is_timed:
+            self.permit._set_resting(True)
         request.response_class = _response_class(cast("type", request.response_class))
         token, limit = sending.set(self), self.permit.call_timeout
         try:
@@ -49,7 +49,6 @@ class Sending(Exchange):
             raise
         finally:
             self.request = None
-            overrides.pop("write_with_length", None)
             # The garbage collector may close the coroutine in another context.
             with suppress(ValueError):
                 sending.reset(token)
@@ -67,6 +66,8 @@ class Sending(Exchange):
         if since is not None:
             self._queued_ns += monotonic_ns() - since
             self._resume(since)
+            if not self._is_timed:
+                self.permit._set_resting(True)
         return since is not None
 
     def fail(self, error: BaseException) -> None:
@@ -74,12 +75,16 @@ class Sending(Exchange):
         is_timeout = isinstance(error, asyncio.TimeoutError)
         if self._queued_since is not None:
             self.permit._fail(error, POOL_TIMED_OUT if is_timeout else NOT_MADE)
-        elif is_timeout and self._in_source_since is None and self._queued_ns > (self.permit._took_us() or 0) * 1000:
+        elif self._has_source and not isinstance(error, NOT_OF_SOURCE):
+            self.permit._fail(error, NOT_MADE, is_callers=True)
+        elif is_timeout and self._queued_ns > (self.permit._took_us() or 0) * 1000:
             self.permit._fail(error, CUT_OFF)
         else:
             super().fail(error)
 
     def _follow(self, request: ClientRequest, response: ClientResponse) -> None:
+        if not self._is_timed:
+            self.permit._began = None
         reading = self.respond(response.status, response.headers)
         if isinstance(reading, Redirect):
             with suppress(ValueError):
@@ -94,7 +99,7 @@ class Sending(Exchange):
             reading.end()
         else:
             session = request.session
-            progress = Progress(response.content, self.permit, reading, lambda: session.closed)
+            progress = _Progress(response, self.permit, reading, lambda: session.closed)
             # An event stream is reported at once, and may stay open for hours.
             if not isinstance(reading, StreamBody):
                 progress.follow(response)
@@ -108,6 +113,34 @@ def redirect_to(request: ClientRequest) -> Redirect | None:
         return redirect
     redirect.stop()
     return None
+
+
+def _has_source(request: ClientRequest) -> bool:
+    """Whether the upload may wait for the program, as for an iterable or a pipe."""
+    if isinstance(request.body, (bytes, aiohttp.BytesPayload)):
+        return False
+    return bool(request.chunked) or isinstance(request.body, aiohttp.AsyncIterablePayload)
+
+
+class _Progress(Progress):
+    """Looks only at what aiohttp documents."""
+
+    def __init__(self, response: ClientResponse, *args: Any) -> None:
+        super().__init__(response.content, *args)
+        self._transport = response.connection and response.connection.transport
+
+    def _watch_end(self) -> None:
+        """The response or the next poll ends the call."""
+
+    def _received_bytes(self) -> int:
+        return int(self._content.total_raw_bytes)
+
+    def _is_awaited(self) -> bool:
+        """aiohttp stops reading while its buffer is full."""
+        # In Python 3.10, a TLS transport raises this once its connection is lost.
+        with suppress(RuntimeError):
+            return bool(self._transport and not self._transport.is_closing() and self._transport.is_reading())
+        return False
 
 
 class _Response(ClientResponse):
@@ -143,35 +176,10 @@ def _response_class(kind: type) -> type[ClientResponse]:
     return kind if issubclass(kind, _Response) else type(kind.__name__, (_Response, kind), {"__module__": kind.__module__})
 
 
-async def _upload(body: Payload, writer: Any, content_length: int | None) -> None:
-    """A payload is in its source whenever it does not write. `update_body` would close it, so it cannot be wrapped."""
-    exchange, write = sending.get(), type(body).write_with_length
-    if exchange is None or exchange.request is None:
-        await write(body, writer, content_length)
-        return
-    exchange._enter_source()
-    await write(body, cast("Any", _Writer(writer, exchange)), content_length)
-    if exchange.request:
-        exchange._leave_source(False)
-
-
-class _Writer(Proxy):
-    __slots__ = ("_exchange",)
-
-    def __init__(self, writer: Any, exchange: Sending) -> None:
-        super().__init__(writer)
-        self._exchange = exchange
-
-    async def write(self, *args: Any, **options: Any) -> None:
-        # The response may begin before the upload ends.
-        if self._exchange.request:
-            self._exchange._leave_source(True)
-        await self._wrapped.write(*args, **options)
-        if self._exchange.request:
-            self._exchange._enter_source()
-
-
 sending: ContextVar[Sending | None] = ContextVar("breakerd_aiohttp", default=None)
 
+TIMED_UPLOAD_MAX = 1 << 20  # Bytes. A larger body may take seconds to send.
+# aiohttp passes on the timeouts of an upload's source, and wraps its other errors like those of the connection.
+NOT_OF_SOURCE = (aiohttp.ClientConnectorError, aiohttp.ConnectionTimeoutError, aiohttp.ServerDisconnectedError)
 CUT_OFF = (ABANDONED, None, SERVICE)
 ENVIRONMENT_WAIT = 0.1  # Seconds, chosen by feel. A redirect that is not followed keeps its permit for that long.

@@ -1,6 +1,8 @@
 """The adapter for aiohttp: rejections, the connector's queue, and `balance`."""
 
 import asyncio
+import contextlib
+import io
 import pickle
 import socket
 import ssl
@@ -18,6 +20,7 @@ from .pods import IPS, A, B, C, Pods, tls_context
 from .stage import PATIENCE, Stage
 
 REFUSING = "127.0.0.5"
+LAST_CHUNK = b"\r\n0\r\n\r\n"
 
 
 class AiohttpStage(Stage, unittest.IsolatedAsyncioTestCase):
@@ -99,6 +102,12 @@ class Guarding(AiohttpStage):
         await self.until(self.results)
         self.assertEqual((self.results(), response.status), (["success"], 200))
 
+    async def test_leaving_a_body_counts_as_a_hang_only_if_it_has_stalled(self):
+        for seconds in (0, 1):
+            async with self.caller().get("stall"):
+                await asyncio.sleep(seconds)
+        self.assertEqual(self.results(), ["success", "abandoned"])
+
     async def test_the_policys_timeout_interrupts_a_request(self):
         client = self.client(agent := self.agent("timeout: 200ms"))
         self.by_page(client.service(self.name))
@@ -151,20 +160,49 @@ class Queue(AiohttpStage):
         self.assertEqual(self.results(), ["abandoned", "abandoned"])
         self.assertLess(record.call_args.args[1][1], 1_000_000)
 
-    async def test_a_slow_upload_source_is_no_latency(self):
-        async def source():
-            await asyncio.sleep(0.5)
-            yield b"a"
+
+class Uploads(AiohttpStage):
+    async def post(self, data, ending, answer=b"HTTP/1.1 204 OK\r\n\r\n", **options):
+        """The server reads up to `ending`. Then it sends the answer and disconnects, or hangs if there is none."""
 
         async def serve(reader, writer):
-            await reader.readuntil(b"0\r\n\r\n")
-            writer.write(b"HTTP/1.1 204 OK\r\n\r\n")
-            writer.close()
+            with contextlib.closing(writer), contextlib.suppress(asyncio.IncompleteReadError):
+                await reader.readuntil(ending)
+                await reader.read() if answer is None else writer.write(answer)
 
+        async with await asyncio.start_server(serve, "127.0.0.1", limit=1 << 22) as server:
+            self.name = f"127.0.0.1:{server.sockets[0].getsockname()[1]}"
+            await self.caller().post(f"http://{self.name}/", data=data, **options)
+
+    async def source(self, error=None, *, stalls=False):
+        yield b"a"
+        if error:
+            raise error
+        if stalls:
+            await asyncio.Event().wait()
+
+    async def test_only_a_short_upload_has_a_latency(self):
         record = self.patch(mock.patch.object(self.fake, "_record", wraps=self.fake._record))
-        async with await asyncio.start_server(serve, "127.0.0.1") as server:
-            await self.caller().post(f"http://127.0.0.1:{server.sockets[0].getsockname()[1]}/", data=source())
-        self.assertLess(record.call_args.args[1][1], 500_000)
+        await self.post(io.BytesIO(b"a!"), b"!")
+        await self.post(io.BytesIO(b"a" * (1 << 20) + b"!"), b"!")
+        await self.post(self.source(), LAST_CHUNK)
+        self.assertEqual([call.args[1][1] is not None for call in record.call_args_list], [True, False, False])
+
+    async def test_what_a_source_can_cause_does_not_count(self):
+        for source in (
+            self.source(ConnectionResetError("the relayed client has left")),
+            self.source(aiohttp.SocketTimeoutError()),
+            self.source(stalls=True),
+        ):
+            with self.assertRaises((aiohttp.ClientError, asyncio.TimeoutError)):
+                await self.post(source, LAST_CHUNK, timeout=aiohttp.ClientTimeout(0.3))
+            self.assertEqual(self.results(), [])
+
+    async def test_a_service_that_does_not_answer_an_upload_counts(self):
+        for data, answer, result in ((self.source(), b"", "failure"), (io.BytesIO(LAST_CHUNK * 200_000), None, "timeout")):
+            with self.assertRaises(aiohttp.ClientError):
+                await self.post(data, LAST_CHUNK, answer, timeout=aiohttp.ClientTimeout(sock_read=0.3))
+            self.assertEqual(self.results(), [result])
 
 
 class Balancing(AiohttpStage):

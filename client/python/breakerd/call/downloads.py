@@ -50,7 +50,7 @@ class Progress:
         """Polls, and ends the call at the end of the body or of the response."""
         self.poll()
         weakref.finalize(response, self.end)
-        self._content.on_eof(self.end)
+        self._watch_end()
 
     def stop(self) -> int | None:
         """Stops polling. Returns the microseconds since the last progress, if the body has stalled."""
@@ -78,12 +78,21 @@ class Progress:
         if content.is_eof() or content.exception() or self._permit._moment is None or loop is None or self._has_left():
             self.end()
             return
-        if content.total_bytes != self._received:
-            self._received, self._is_stalled = content.total_bytes, False
+        if (received := self._received_bytes()) != self._received:
+            self._received, self._is_stalled = received, False
             flow.hear()
             flow.ask()
-        elif attribute(content, "_waiter") is not None:
+        elif self._is_awaited():
             self._is_stalled = not flow.is_flowing()
         elif not self._is_stalled:
             flow.ask()
         self._timer = loop.call_later(POLL, self.poll)
+
+    def _watch_end(self) -> None:
+        self._content.on_eof(self.end)
+
+    def _received_bytes(self) -> int:
+        return int(self._content.total_bytes)
+
+    def _is_awaited(self) -> bool:
+        return attribute(self._content, "_waiter") is not None
