@@ -235,7 +235,7 @@ impl Trial {
 }
 
 /// Of two values, the median is the lower one.
-fn percentile(mut values: Vec<Duration>, percent: usize) -> Option<Duration> {
+pub(super) fn percentile(mut values: Vec<Duration>, percent: usize) -> Option<Duration> {
     let index = values.len().checked_sub(1)? * percent / 100;
     Some(*values.select_nth_unstable(index).1)
 }

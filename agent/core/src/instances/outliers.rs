@@ -3,11 +3,15 @@
 //! A weight must react within a few calls, so a heavy tail of latencies often reduces one by chance. Failures and
 //! silence make an instance an outlier at once, but slow answers only if they are too many for chance, or keep its weight
 //! low. The evidence then fades, but the instance stays an outlier until it answers (`runs`).
+//!
+//! Instances may differ by design, in their machine or their distance. So an instance that has always been a few times
+//! slower than its siblings is no outlier for that, although it gets fewer calls.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use super::evidence::{Counts, Evidence, Instance};
+use super::load::percentile;
 use super::recent::{Recent, surprise};
 use super::record::{Observation, SILENCE_MAX};
 use super::runs::{Runs, UNCALLED_AFTER};
@@ -23,6 +27,8 @@ pub struct Outliers {
     own: BTreeMap<Instance, Recent>,
     /// The calls to all instances. This number does not fade.
     total: u64,
+    /// The median of their usual latencies.
+    typical: Duration,
     /// Each with the time of its arrival.
     peers: BTreeMap<HostId, (MonoTime, Faults)>,
     /// The instances whose weight has been low, and has not fully returned.
@@ -106,10 +112,18 @@ impl Outliers {
 
     /// `counts` omits the calls that were overdue before.
     pub(super) fn record(&mut self, now: MonoTime, name: &Instance, seen: Observation, calls: u32, counts: Counts) {
+        let took = if let Observation::Answered { took, .. } = seen { took } else { None };
+        let is_usual = took.is_some_and(|took| self.is_slow_by_design(name, took));
+        let is_slow =
+            self.suspects.get(name).is_some_and(|of| of.is_low) || self.runs.of(name).is_some_and(|of| of.is_slow);
+        let answers = f64::from(calls) * if self.contains(name) { OUTLIER_ANSWER } else { 1.0 };
         let (recent, new_calls) = (self.own.entry(Instance::clone(name)).or_default(), counts.calls() as u32);
         recent.count(now, new_calls);
         recent.add(seen, calls, counts);
-        self.runs.record(now, name, seen, calls, counts, self.suspects.get(name).is_some_and(|of| of.is_low));
+        if let Some(took) = took {
+            recent.learn(took, answers);
+        }
+        self.runs.record(now, name, seen, calls, counts, is_slow && !is_usual);
         self.total = self.total.saturating_add(new_calls.into());
     }
 
@@ -119,11 +133,21 @@ impl Outliers {
         self.peers.retain(|_, (at, _)| now.since(*at) < UNCALLED_AFTER);
         self.suspects.retain(|name, _| weights.contains_key(name));
         self.runs.review(now);
+        self.typical =
+            percentile(self.own.values().filter_map(Recent::usual_latency).collect(), 50).unwrap_or_default();
         for (name, weight) in weights {
+            let is_silent = own.listed.get(name).is_some_and(|of| of.run > 0);
+            let latency =
+                self.own.get(name).and_then(|of| of.fault(now, weight.siblings).unwrap_or(of.all(now)).mean_latency());
+            // Only its own answers tell a host whether slow calls are usual. Until then, a peer's run names the instance.
+            let may_be_usual = latency.is_none_or(|took| self.is_slow_by_design(name, took));
+            if may_be_usual && !is_silent && weight.at_any_speed().weight >= LOW {
+                self.suspects.remove(name);
+                continue;
+            }
             let is_low = weight.weight < LOW;
             if is_low && !self.has_outlying_weight(name) {
                 let since = self.suspects.get(name).map_or(now, |of| of.since);
-                let is_silent = own.listed.get(name).is_some_and(|of| of.run > 0);
                 let is_outlier = is_silent || self.is_confirmed(now, name, weight, now.since(since));
                 self.suspects.insert(Instance::clone(name), Suspect { since, is_outlier, is_low });
             }
@@ -139,6 +163,12 @@ impl Outliers {
 
     fn has_outlying_weight(&self, instance: &str) -> bool {
         self.suspects.get(instance).is_some_and(|of| of.is_outlier)
+    }
+
+    /// Whether an instance is usually slower than its siblings, and `took` no longer than such an instance may.
+    fn is_slow_by_design(&self, instance: &str, took: Duration) -> bool {
+        let usual = self.own.get(instance).and_then(Recent::usual_latency).unwrap_or(took);
+        usual > self.typical.mul_f64(EQUAL_MAX) && took < self.typical.mul_f64(BY_DESIGN_MAX)
     }
 
     fn is_confirmed(&self, now: MonoTime, instance: &str, weight: &Weight, suspected_for: Duration) -> bool {
@@ -166,6 +196,14 @@ fn usual(weight: Option<&Weight>) -> Counts {
 
 /// A higher weight may be chance.
 const LOW: f64 = 0.5;
+
+/// How many times slower than its siblings an equal instance can be, and one on a smaller or more distant machine. An
+/// instance that is slower still may have been sick since it started.
+const EQUAL_MAX: f64 = 1.5;
+const BY_DESIGN_MAX: f64 = 5.0;
+
+/// What an outlier's answer counts for in its usual latency, so that a fault needs thousands of answers to become usual.
+const OUTLIER_ANSWER: f64 = 0.01;
 
 /// The surprise of about four slow calls in a row, and the smaller one that confirms a lasting suspicion. Lower values let
 /// a heavy tail pass, and higher ones delay the news of a real fault.

@@ -19,6 +19,8 @@ pub(super) struct Recent {
     pub(super) total: u64,
     calls: f64,
     all: Tally,
+    /// The number of its latest timed answers, and the mean logarithm of their seconds. Neither fades with time.
+    usual: (f64, f64),
     /// Each after its start, the oldest first.
     stretches: Vec<(MonoTime, Tally)>,
 }
@@ -67,6 +69,18 @@ impl Recent {
         }
         let stretch = self.stretches.iter_mut().rfind(|(began, _)| *began <= at).map(|(_, tally)| tally);
         stretch.into_iter().chain([&mut self.all]).for_each(|tally| *tally = *tally + added);
+    }
+
+    /// Adds answers to its usual latency.
+    pub(super) fn learn(&mut self, took: Duration, answers: f64) {
+        let logarithm = took.max(Duration::from_micros(1)).as_secs_f64().ln();
+        let (all, mean) = (self.usual.0 + answers, self.usual.1);
+        self.usual = (all.min(USUAL_ANSWERS), mean + (logarithm - mean) * answers / all.max(f64::MIN_POSITIVE));
+    }
+
+    /// A geometric mean, so that a few very late answers hardly move it.
+    pub(super) fn usual_latency(&self) -> Option<Duration> {
+        Duration::try_from_secs_f64(self.usual.1.exp()).ok().filter(|_| self.usual.0 > 0.0)
     }
 
     /// Its calls, including those that have shown nothing.
@@ -139,6 +153,9 @@ pub(super) fn surprise(seen: Counts, usual: Counts) -> f64 {
 
 /// Older ones are joined.
 const STRETCHES_MAX: usize = 8;
+
+/// Many more than the slow answers that make an instance an outlier.
+const USUAL_ANSWERS: f64 = 200.0;
 
 /// What the first call of a fault counts for.
 const FIRST_CALL: f64 = 0.25;

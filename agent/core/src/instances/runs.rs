@@ -138,8 +138,7 @@ impl Runs {
         self.runs.iter().filter(|(_, run)| run.is_named).map(|(name, _)| name)
     }
 
-    /// `counts` omits the calls that were overdue before. A slow answer is a bad call only if the weight `is_low`, or if the
-    /// run already consists of such answers.
+    /// `counts` omits the calls that were overdue before. A slow answer is a bad call only if it `shows_fault`.
     pub(super) fn record(
         &mut self,
         now: MonoTime,
@@ -147,7 +146,7 @@ impl Runs {
         seen: Observation,
         calls: u32,
         counts: Counts,
-        is_low: bool,
+        shows_fault: bool,
     ) {
         let Observation::Answered { took, .. } = seen else {
             let run = self.extend(now, name, counts);
@@ -157,7 +156,7 @@ impl Runs {
             run.is_slow &= !matches!(seen, Observation::Failed { .. });
             return;
         };
-        if counts.good == 0.0 && (is_low || self.runs.get(name).is_some_and(|run| run.is_slow)) {
+        if counts.good == 0.0 && shows_fault {
             self.extend(now, name, counts).is_slow = true;
         } else {
             self.end(now, name, now.before(took.unwrap_or_default()), counts);

@@ -179,6 +179,49 @@ fn a_slow_instance_is_an_outlier_until_it_is_repaired() {
     }
 }
 
+/// Instance 0 takes so many times as long as its siblings.
+fn slower(times: f64) -> impl Fn(usize, &mut StdRng) -> Option<f64> {
+    move |instance, dice| Some(3.0 * log_normal(0.1, dice) * if instance == 0 { times } else { 1.0 })
+}
+
+#[test]
+fn an_instance_that_has_always_been_a_few_times_slower_is_no_outlier() {
+    for size in SIZES {
+        let (mut cluster, mut lowest) = (Cluster::new(size, 1), 1.0_f64);
+        for _ in 0..60 {
+            cluster.run(1, slower(4.0));
+            assert!(!cluster.has_outlier(), "{size:?} at {} ms", cluster.ms);
+            lowest = lowest.min(cluster.hosts[0].weights().get("0").map_or(1.0, |of| of.weight));
+        }
+        assert!(lowest < 0.5, "{size:?}: {lowest}");
+    }
+}
+
+#[test]
+fn an_instance_that_became_slower_or_started_far_slower_stays_an_outlier() {
+    for (size, [before, after]) in SIZES.into_iter().flat_map(|size| [(size, [1.0, 4.0]), (size, [10.0, 10.0])]) {
+        let mut cluster = Cluster::new(size, 1);
+        cluster.run(40, slower(before));
+        cluster.run(15, slower(after));
+        for _ in 0..10 {
+            cluster.run(10, slower(after));
+            assert!(cluster.has_outlier(), "{size:?}: {before} to {after} at {} ms", cluster.ms);
+        }
+    }
+}
+
+#[test]
+fn a_slower_instance_is_an_outlier_only_during_a_fault() {
+    for (size, sick_ms) in SIZES.into_iter().flat_map(|size| [(size, None), (size, Some(1_500.0))]) {
+        let mut cluster = Cluster::new(size, 1);
+        cluster.run(20, slower(4.0));
+        cluster.run(30, |instance, dice| if instance == 0 { sick_ms } else { slower(4.0)(instance, dice) });
+        assert!(cluster.has_outlier(), "{size:?}: {sick_ms:?}");
+        cluster.run(90, slower(4.0));
+        assert!(!cluster.has_outlier(), "{size:?}: {sick_ms:?}");
+    }
+}
+
 #[test]
 fn a_few_slow_calls_make_an_outlier_only_once_they_hang() {
     let mut siblings = Siblings::new(MonoTime::START);
