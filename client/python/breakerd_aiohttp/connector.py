@@ -32,9 +32,15 @@ class BreakerConnector(TCPConnector):
         super().__init__(**options)
 
     async def connect(self, req: ClientRequest, *args: Any, **options: Any) -> Connection:
-        """Returns a connection that is not retired. A retired one is closed here, where no other call can be using it."""
+        """Returns a connection for the request."""
         if (exchange := _exchange_of(req)) is None:
             return await super().connect(req, *args, **options)
+        connection = await self._usable_connection(exchange, req, *args, **options)
+        exchange.begin_upload()
+        return connection
+
+    async def _usable_connection(self, exchange: Sending, req: ClientRequest, *args: Any, **options: Any) -> Connection:
+        """Returns one that is not retired. A retired one is closed here, where no other call can be using it."""
         route = self._route(req, exchange)
         while True:
             if route:

@@ -19,7 +19,7 @@ from breakerd.call.downloads import Progress
 from breakerd.http.exchange import Exchange
 from breakerd.http.redirects import Redirect, leading_to
 from breakerd.http.stream_body import StreamBody
-from breakerd.outcome.outcomes import NOT_MADE, POOL_TIMED_OUT
+from breakerd.outcome.outcomes import NOT_MADE, POOL_TIMED_OUT, is_interruption
 from breakerd.outcome.results import ABANDONED, SERVICE
 
 
@@ -37,8 +37,7 @@ class Sending(Exchange):
 
     async def send(self, request: ClientRequest, handler: ClientHandlerType) -> ClientResponse:
         """Returns the response once its headers have arrived."""
-        if not self._is_timed:
-            self.permit._set_resting(True)
+        self.begin_upload()
         request.response_class = _response_class(cast("type", request.response_class))
         token, limit = sending.set(self), self.permit.call_timeout
         try:
@@ -66,21 +65,30 @@ class Sending(Exchange):
         if since is not None:
             self._queued_ns += monotonic_ns() - since
             self._resume(since)
-            if not self._is_timed:
-                self.permit._set_resting(True)
         return since is not None
+
+    def begin_upload(self) -> None:
+        """Keeps a long upload from looking like a hang, to its service and to its address."""
+        if not self._is_timed:
+            self.permit._set_resting(True)
 
     def fail(self, error: BaseException) -> None:
         """A timeout that was mostly spent in the queue is like a cancellation: the agent decides whether the call hung."""
         is_timeout = isinstance(error, asyncio.TimeoutError)
         if self._queued_since is not None:
             self.permit._fail(error, POOL_TIMED_OUT if is_timeout else NOT_MADE)
-        elif self._has_source and not isinstance(error, NOT_OF_SOURCE):
+        elif self._may_be_callers(error):
             self.permit._fail(error, NOT_MADE, is_callers=True)
         elif is_timeout and self._queued_ns > (self.permit._took_us() or 0) * 1000:
             self.permit._fail(error, CUT_OFF)
         else:
             super().fail(error)
+
+    def _may_be_callers(self, error: BaseException) -> bool:
+        """Whether the source may have caused the error, or the caller may have cancelled an upload that still flowed."""
+        if self._has_source:
+            return not isinstance(error, NOT_OF_SOURCE)
+        return not self._is_timed and is_interruption(error)
 
     def _follow(self, request: ClientRequest, response: ClientResponse) -> None:
         if not self._is_timed:

@@ -13,6 +13,8 @@ import aiohttp
 
 import breakerd
 from breakerd.balance import balancing
+from breakerd.choose.weights import Subscription
+from breakerd.outcome.results import SUCCESS
 from breakerd.testing import FakeClient
 from breakerd_aiohttp import BreakerConnector, BreakerMiddleware
 
@@ -187,6 +189,23 @@ class Uploads(AiohttpStage):
         await self.post(io.BytesIO(b"a" * (1 << 20) + b"!"), b"!")
         await self.post(self.source(), LAST_CHUNK)
         self.assertEqual([call.args[1][1] is not None for call in record.call_args_list], [True, False, False])
+
+    async def test_cancelling_a_long_upload_does_not_count(self):
+        with self.assertRaises(asyncio.TimeoutError):
+            await asyncio.wait_for(self.post(io.BytesIO(LAST_CHUNK * 200_000), LAST_CHUNK, None), 0.5)
+        self.assertEqual(self.results(), [])
+
+    async def test_a_long_upload_can_be_neither_overdue_nor_slow_at_its_address(self):
+        async def source():
+            watched.append(len(subscription.on_time))
+            yield b""
+
+        report = self.patch(mock.patch.object(Subscription, "report", autospec=True))
+        self.pods.answer, watched, http = list(IPS), [], self.caller(self.client(self.agent()))
+        await self.get(http)
+        subscription = report.call_args.args[0]
+        await (await http.post("200", data=source(), headers={"Content-Length": "0"})).read()
+        self.assertEqual((watched, report.call_args.args[2][:2]), ([0], (SUCCESS, None)))
 
     async def test_what_a_source_can_cause_does_not_count(self):
         for source in (

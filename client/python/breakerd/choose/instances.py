@@ -172,7 +172,7 @@ class InstanceCall:
             instance.failures = 0
         if self._subscription:
             # The guard's time includes a drill's delay, and ours the caller's work on a stream.
-            took_us = min(int((now - self._began) * 1e6), call[1] or CALL_US_MAX)
+            took_us = None if call[1] is None else min(int((now - self._began) * 1e6), call[1] or CALL_US_MAX)
             self._subscription.report(instance.name, (call[0], took_us, *call[2:]), was_overdue=self._is_overdue)
             self._is_overdue = False
 

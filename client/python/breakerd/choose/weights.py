@@ -118,7 +118,7 @@ class WeightFeed:
             durations[path, instance, was_overdue, untimed, failures].append((call and call[1]) or 0)
         entries: defaultdict[str, list[bytes]] = defaultdict(list)
         for (path, instance, was_overdue, call, _), took_us in durations.items():
-            end = pack("nNTn", *fields_of((call[0], max(took_us), *call[2:]))) if call else b""
+            end = pack("nNTn", *fields_of((call[0], max(took_us) or None, *call[2:]))) if call else b""
             entries[path].append(pack("tnnn", instance, len(took_us), was_overdue, bool(end)) + end)
         for path, packed in entries.items():
             for at in range(0, len(packed), BATCH_MAX):
