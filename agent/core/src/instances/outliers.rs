@@ -41,6 +41,8 @@ struct Suspect {
     since: MonoTime,
     is_outlier: bool,
     is_low: bool,
+    /// When several bad calls last kept it low.
+    sick_at: Option<MonoTime>,
 }
 
 /// This host's recent calls to an instance. If it has a fault, `counts` and `latency` cover only that.
@@ -149,14 +151,17 @@ impl Outliers {
             if is_low && !self.has_outlying_weight(name) {
                 let since = self.suspects.get(name).map_or(now, |of| of.since);
                 let is_outlier = is_silent || self.is_confirmed(now, name, weight, now.since(since));
-                self.suspects.insert(Instance::clone(name), Suspect { since, is_outlier, is_low });
+                self.suspects.insert(Instance::clone(name), Suspect { since, is_outlier, is_low, sick_at: None });
             }
             let Some(suspect) = self.suspects.get_mut(name) else { continue };
             suspect.is_low = is_low;
             // One call that hangs reduces a weight too.
             let has_several = weight.calls.failed > 1.0 || weight.calls.bad() > SILENCE_MAX;
             if suspect.is_outlier && is_low && has_several {
-                self.runs.name(now, name);
+                suspect.sick_at = Some(now);
+            }
+            if let Some(at) = suspect.sick_at {
+                self.runs.name(now, name, at);
             }
         }
     }

@@ -164,10 +164,12 @@ impl Runs {
     }
 
     /// Lets its run keep naming an instance once the evidence has faded, if siblings have answered around its latest call.
-    pub(super) fn name(&mut self, now: MonoTime, instance: &Instance) {
+    /// A run that began after the evidence was `sick_at` may be chance.
+    pub(super) fn name(&mut self, now: MonoTime, instance: &Instance, sick_at: MonoTime) {
         let has_sibling =
             |run: &Run| run.follows_answer && self.answered_at > run.began && now.since(run.latest) < AROUND;
-        if let Some(run) = self.runs.get_mut(instance).filter(|run| !run.is_named && has_sibling(run)) {
+        let is_due = |run: &Run| !run.is_named && run.began <= sick_at && has_sibling(run);
+        if let Some(run) = self.runs.get_mut(instance).filter(|run| is_due(run)) {
             (run.is_named, run.is_known_to_peers) = (true, true);
             self.unshared.insert(Instance::clone(instance));
         }

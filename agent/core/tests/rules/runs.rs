@@ -112,6 +112,26 @@ fn a_removed_pod_is_dropped_three_minutes_after_its_last_call_without_an_answer(
     assert!(!cluster.hosts.iter().any(|host| host.siblings.outliers.runs.has_answered_since("0", began)));
 }
 
+/// The weight is low only for a moment, and the caller's next answer comes after that.
+#[test]
+fn an_outlier_stays_named_although_its_weight_returns_before_a_sibling_answers() {
+    let mut siblings = Siblings::new(MonoTime::START);
+    let mut named = Vec::new();
+    for second in 0..60 {
+        let now = MonoTime::from_millis(second * 1_000);
+        siblings.offer(now, 2);
+        match second {
+            20 => siblings.record(now, "broken", FAILED, 2),
+            21..24 => {}
+            _ => siblings.record(now, "healthy", answer(20), 1),
+        }
+        siblings.review(now);
+        named.push(siblings.outliers.contains("broken"));
+    }
+    named.dedup();
+    assert_eq!(named, [false, true]);
+}
+
 #[test]
 fn one_chance_failure_names_nothing() {
     for mut cluster in clusters() {
