@@ -44,6 +44,17 @@ test("many first calls open a few connections", { skip }, async (context) => {
   assert.equal(site.sockets.length, 6);
 });
 
+test("first calls wait for a slow handshake only once", { skip }, async (context) => {
+  const site = await startPods(context, "https", 1);
+  site.pods[0].isFrozen = true;
+  const [caller, began] = [new AbortController(), Date.now()];
+  const calls = Promise.allSettled(Array.from({ length: 20 }, () => site.get("", { signal: caller.signal })));
+  await until(() => site.sockets.length === 20);
+  assert.ok(Date.now() - began < 6000, `${Date.now() - began} ms`);
+  caller.abort();
+  await calls;
+});
+
 test("streams add no connections", { skip }, async (context) => {
   const site = await startPods(context, "h2", 1);
   site.handle = (_, response) => response.writeHead(200).write("a");

@@ -36,6 +36,8 @@ export class OriginPool {
   private readonly further: FurtherConnections;
   /** Whether the latest connection has HTTP/2. */
   private mayMultiplex = false;
+  /** Whether requests have waited in vain for a new connection. */
+  private isSlowToConnect = false;
   /** A new connection that may have HTTP/2, and the requests that would then need none of their own. */
   private opening:
     { readonly member: Member; readonly waiting: (() => void)[]; readonly timer: NodeJS.Timeout } | undefined;
@@ -131,7 +133,8 @@ export class OriginPool {
     clearTimeout(this.idleTimer);
     this.members.add(member);
     // While the protocol is unknown, waiting could double the time of a call, so a few connect at once.
-    const isUnknown = this.offersHttp2 && this.members.size >= LANES_MAX && latestCall.user.upstream.hasHttp2 !== false;
+    const isWorthWaiting = latestCall.user.upstream.hasHttp2 ?? !this.isSlowToConnect;
+    const isUnknown = this.offersHttp2 && this.members.size >= LANES_MAX && isWorthWaiting;
     if ((this.mayMultiplex || isUnknown) && !this.opening && !unused)
       this.opening = { member, waiting: [], timer: setTimeout(this.stopSharing.bind(this, member), SHARING_WAIT_MS) };
     return member;
@@ -188,7 +191,7 @@ export class OriginPool {
   }
 
   private stopSharing(member: Member): void {
-    if (this.opening?.member === member) this.mayMultiplex = false;
+    if (this.opening?.member === member) [this.mayMultiplex, this.isSlowToConnect] = [false, true];
     this.endOpening(member);
   }
 
