@@ -7,7 +7,7 @@ target=$(realpath -m "${CARGO_TARGET_DIR:-target}")
 cache=$(realpath -m "${BREAKERD_TEST_CACHE:-$target}")
 # The commit of the latest release.
 # shellcheck disable=SC2034 # The scripts that source this file use it.
-last_release=154ee41a
+last_release=6eb014f8
 # Cargo's arguments for the optimized build. The long tests and the simulations share it.
 # shellcheck disable=SC2034 # The scripts that source this file use it.
 optimized=(--locked --profile sim --package breaker-core --package breaker-agent --package breaker-sim)

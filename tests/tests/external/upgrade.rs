@@ -98,8 +98,14 @@ fn agents_of_older_release_89f9ba80_trip_and_recover_with_current_ones() {
 
 #[test]
 #[ignore = "needs the agent of release 154ee41a"]
-fn agents_of_154ee41a_trip_and_recover_with_current_ones() {
+fn agents_of_older_release_154ee41a_trip_and_recover_with_current_ones() {
     trip_and_recover_together("154ee41a", "4 of 4 hosts");
+}
+
+#[test]
+#[ignore = "needs the agent of release 6eb014f8"]
+fn agents_of_6eb014f8_trip_and_recover_with_current_ones() {
+    trip_and_recover_together("6eb014f8", "4 of 4 hosts");
 }
 
 #[test]
@@ -197,8 +203,14 @@ fn overrides_pass_between_agents_of_older_release_89f9ba80_and_current_ones() {
 
 #[test]
 #[ignore = "needs the agent of release 154ee41a"]
-fn overrides_pass_between_agents_of_154ee41a_and_current_ones() {
+fn overrides_pass_between_agents_of_older_release_154ee41a_and_current_ones() {
     exchange_overrides("154ee41a");
+}
+
+#[test]
+#[ignore = "needs the agent of release 6eb014f8"]
+fn overrides_pass_between_agents_of_6eb014f8_and_current_ones() {
+    exchange_overrides("6eb014f8");
 }
 
 #[test]
