@@ -28,7 +28,7 @@ VECTORS = ["tests/data/*.json"]
 DATA = ["tests/data/*/**/*", "client/tests/golden/*"]
 
 # The other modules' tests need a database or Kafka.
-JAVA_MODULES = ["core", "grpc", "spring-boot-starter", "spring-tests", "balancer-tests"]
+JAVA_MODULES = ["core", "grpc", "spring-boot-starter", "spring-tests", "balancer-tests", "http-tests"]
 
 SUITES = {
     "rust": Suite(

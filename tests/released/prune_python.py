@@ -20,10 +20,12 @@ def internal_pattern(root: Path) -> re.Pattern[str]:
     """Matches text, so that it also covers patch targets and the programs that tests run in subprocesses."""
     sources = list(root.glob("breakerd/**/*.py"))
     modules = "|".join({Path(path.relative_to(root).parts[1]).stem for path in sources} - PUBLIC_MODULES)
+    adapter_modules = "|".join({path.stem for path in root.glob("breakerd_*/*.py")} - PUBLIC_MODULES)
     private = "|".join({name for path in sources for name in re.findall(r"(?:self\.|def )(_[a-z]\w*)", path.read_text())})
     patterns = [
         rf"\bbreakerd\.({modules})\b",
         rf"from breakerd import [\w, ]*\b({modules})\b",
+        rf"\bbreakerd_\w+\.({adapter_modules})\b",
         rf"(?<!self)(?<!\bos)\.({private})\b",
         r"patch\.object\((self\.)?(client|service)\b",
         # These are internal, although their names are not private.
