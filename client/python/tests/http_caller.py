@@ -1,0 +1,191 @@
+"""The caller of the suite for HTTP adapters, whose commands `tests/adapters/callers.py` describes. Its argument is the client."""
+
+import asyncio
+import functools
+import importlib
+import os
+import ssl
+import sys
+from concurrent.futures import ThreadPoolExecutor
+from urllib.parse import parse_qs, urlsplit
+
+import breakerd
+
+IDLE_MAX, PIECE = 100, 1 << 16
+TRUST = os.environ["SSL_CERT_FILE"]
+
+
+class UnsupportedError(Exception):
+    pass
+
+
+def refuse_if(condition):
+    if condition:
+        raise UnsupportedError
+
+
+def pieces(length):
+    return (b"x" * min(PIECE, length - at) for at in range(0, length, PIECE))
+
+
+async def async_pieces(length):
+    for piece in pieces(length):
+        yield piece
+
+
+class Caller:
+    is_async = False
+
+    def __init__(self, mode, http2, serial=None, pool=None, retries=None, named=None, hook=None, guard=None):
+        refuse_if(hook or (http2 == "1" and not (self.is_async or serial)))
+        self.client = None if mode == "plain" else breakerd.Client()
+        self.balance, self.guards_each, self.unread = mode == "balanced", guard, []
+        self.naming = {"key": lambda request: parse_qs(urlsplit(str(request.url)).query)["service"][0]} if named else {}
+        self.http = self.open(http2 == "1", pool and int(pool), retries)
+
+    async def call(self, url, timeout, upload=None, source=None, read=None, cancel=None):
+        refuse_if(cancel and not self.is_async)
+        body = upload and ((async_pieces if self.is_async else pieces)(int(upload)) if source else b"x" * int(upload))
+        task = asyncio.ensure_future(self.run(self.send, "POST" if upload else "GET", url, body, int(timeout) / 1000, read))
+        if cancel:
+            asyncio.get_running_loop().call_later(int(cancel) / 1000, task.cancel)
+        try:
+            return "answered {} {}".format(*await task)
+        except (Exception, asyncio.CancelledError) as error:
+            return f"{'rejected' if isinstance(error, breakerd.Rejected) else 'failed'} {error!r}"
+
+    async def finish(self):
+        if self.client:
+            await asyncio.to_thread(self.client.flush, 10)
+            await asyncio.to_thread(self.client.close)
+        await self.run(self.close)
+        return "ok"
+
+    def run(self, method, *args):
+        return method(*args) if self.is_async else asyncio.to_thread(method, *args)
+
+    def close(self):
+        return self.http.close()
+
+
+class Requests(Caller):
+    def open(self, is_http2, pool, retries):
+        import requests
+        import urllib3
+
+        from breakerd_requests import BreakerAdapter
+
+        # An adapter is a pool.
+        refuse_if(is_http2 or self.guards_each)
+        options = {"pool_maxsize": pool or IDLE_MAX, "pool_block": bool(pool)}
+        options["max_retries"] = urllib3.Retry(2, status_forcelist=[503]) if retries else 0
+        guarded = functools.partial(BreakerAdapter, self.client, balance=self.balance, **self.naming)
+        session = requests.Session()
+        session.verify, session.trust_env = TRUST, False
+        session.mount("https://", (guarded if self.client else requests.adapters.HTTPAdapter)(**options))
+        return session
+
+    def send(self, method, url, body, timeout, read):
+        response = self.http.request(method, url, data=body, timeout=timeout, stream=bool(read))
+        if read:
+            self.unread.append(response) if read == "never" else response.close()
+        return response.status_code, 0 if read else len(response.content)
+
+
+class Httpx(Caller):
+    def open(self, is_http2, pool, retries):
+        refuse_if(retries)
+        httpx = importlib.import_module(sys.argv[1].removesuffix("-async"))
+        limits = httpx.Limits(max_connections=pool or IDLE_MAX, max_keepalive_connections=IDLE_MAX)
+        kind, context = httpx.AsyncClient if self.is_async else httpx.Client, ssl.create_default_context(cafile=TRUST)
+        return self.guard(kind(http2=is_http2, limits=limits, verify=context, follow_redirects=True, trust_env=False))
+
+    def guard(self, http):
+        from breakerd_httpx import guard
+
+        return guard(http, self.client, balance=self.balance, **self.naming) if self.client else http
+
+    def begin(self, method, url, body, timeout, read):
+        http = self.guard(self.http) if self.guards_each else self.http
+        return http.send(http.build_request(method, url, content=body, timeout=timeout), stream=bool(read))
+
+    def send(self, method, url, body, timeout, read):
+        response = self.begin(method, url, body, timeout, read)
+        if read:
+            self.unread.append(response) if read == "never" else response.close()
+        return response.status_code, 0 if read else len(response.content)
+
+
+class AsyncHttpx(Httpx):
+    is_async = True
+
+    async def send(self, method, url, body, timeout, read):
+        response = await self.begin(method, url, body, timeout, read)
+        if read:
+            self.unread.append(response) if read == "never" else await response.aclose()
+        return response.status_code, 0 if read else len(response.content)
+
+    def close(self):
+        return self.http.aclose()
+
+
+class Aiohttp(Caller):
+    is_async = True
+
+    def open(self, is_http2, pool, retries):
+        import aiohttp
+
+        from breakerd_aiohttp import BreakerConnector, BreakerMiddleware
+
+        refuse_if(is_http2 or retries == "status")
+        self.timeout, options = aiohttp.ClientTimeout, {"limit": pool or IDLE_MAX}
+        if not self.client:
+            self.middlewares = tuple
+            return aiohttp.ClientSession(connector=aiohttp.TCPConnector(**options))
+        self.middlewares = lambda: (BreakerMiddleware(self.client, **self.naming),)
+        return aiohttp.ClientSession(connector=BreakerConnector(balance=self.balance, **options), middlewares=self.middlewares())
+
+    async def send(self, method, url, body, timeout, read):
+        own = {"middlewares": self.middlewares()} if self.guards_each else {}
+        response = await self.http.request(method, url, data=body, timeout=self.timeout(total=timeout), **own)
+        if read:
+            self.unread.append(response) if read == "never" else response.release()
+        return response.status, 0 if read else len(await response.read())
+
+
+KINDS = {"requests": Requests, "httpx": Httpx, "httpx-async": AsyncHttpx, "httpx2-async": AsyncHttpx, "aiohttp": Aiohttp}
+callers = {}
+
+
+async def execute(number, verb, *words):
+    options = dict(word.split("=", 1) for word in words)
+    try:
+        if verb == "open":
+            callers[number], answer = KINDS[sys.argv[1]](**options), "ok"
+        elif verb == "send":
+            answer = await callers[options.pop("client")].call(**options)
+        else:
+            answer = await callers.pop(options["client"]).finish()
+    except UnsupportedError:
+        answer = "unsupported"
+    print(number, answer, flush=True)
+
+
+def exit_on_error(task):
+    if error := task.exception():
+        sys.excepthook(type(error), error, error.__traceback__)
+        os._exit(1)
+
+
+async def main():
+    loop, lines, tasks = asyncio.get_running_loop(), asyncio.StreamReader(), set()
+    loop.set_default_executor(ThreadPoolExecutor(10_000))
+    await loop.connect_read_pipe(lambda: asyncio.StreamReaderProtocol(lines), sys.stdin)
+    async for line in lines:
+        tasks.add(task := asyncio.create_task(execute(*line.decode().split())))
+        task.add_done_callback(tasks.discard)
+        task.add_done_callback(exit_on_error)
+
+
+if __name__ == "__main__":
+    asyncio.run(main())

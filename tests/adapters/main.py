@@ -1,0 +1,129 @@
+"""Runs the cases, each beside the plain client, and compares the results with the table in README.md."""
+
+import argparse
+import asyncio
+import logging
+import sys
+import tempfile
+from collections import Counter
+from contextlib import AsyncExitStack
+from dataclasses import dataclass
+from pathlib import Path
+
+import healthy
+import known
+import sick
+from adapters import Adapter, adapters
+from callers import UnsupportedError
+from known import Result
+from stage import Stage
+from trial import Case, Trial
+
+CASES = [*healthy.cases(), *sick.cases()]
+RUN_TIMEOUT = 180  # Seconds, twice the longest case.
+
+# The gate has each adapter once, and each kind of case and each value of the sick cases' dimensions.
+GATE_ADAPTERS = ["requests", "httpx-async", "aiohttp", "fetch-26", "agent-20", "go", "okhttp-4", "apache-5.2", "reqwest"]
+GATE_CASES = [
+    *("idle/forgotten/post/*", "idle/closed-unnoticed/get/h1", "queue/long", "queue/behind-another-service/timing-out"),
+    *("slow-handshakes/h1", "addresses/rotating/h1", "redirects/h1", "upload/one-shot/*", "unread-bodies/h1"),
+    *("cancellations/h2", "retries/*", "later-interceptor/*", "guard-for-each-call"),
+    *("sick-pod/500/one-address/serial/h1", "sick-pod/429/four-addresses/serial/h2"),
+    *("sick-pod/hangs/four-addresses/overlapping/h2", "sick-pod/refuses/four-addresses/serial/h1"),
+    *("sick-pod/silent/four-addresses/serial/h1", "hang-behind-a-small-pool", "resets-under-load/one-shot/h1"),
+]
+
+
+@dataclass(frozen=True)
+class Run:
+    case: Case
+    adapter: Adapter
+    mode: str
+
+    def __str__(self) -> str:
+        return f"{self.case.name}, {self.adapter.name}, {self.mode}"
+
+
+def plan(arguments: argparse.Namespace, available: list[Adapter]) -> list[Run]:
+    """Outside the gate, a case that does not need `balance` also runs without it."""
+    is_gate = arguments.cases == ["gate"]
+    names = arguments.adapters.split(",") if arguments.adapters else GATE_ADAPTERS if is_gate else ["*"]
+    runs = []
+    for case in CASES:
+        for adapter in available:
+            modes = ["balanced"] if adapter.has_balance else []
+            if not modes or not (is_gate or case.needs_balance):
+                modes.append("guarded")
+            if known.matches(case.name, GATE_CASES if is_gate else arguments.cases) and known.matches(adapter.name, names):
+                runs += [Run(case, adapter, mode) for mode in modes]
+    return runs
+
+
+async def compare(stage: Stage, run: Run) -> tuple[Result, str]:
+    """Returns the result, with the figures of both trials and what is wrong."""
+    case, twins = run.case, list[Trial]()
+
+    async def play(mode: str) -> Trial:
+        async with stage.trial(case, run.adapter, mode) as trial:
+            twins.append(trial)
+            await case.script(trial)
+        if mode != "plain" and case.needs_balance:
+            for each in twins:
+                each.is_over = True
+        return trial
+
+    if case.needs_balance and not run.adapter.has_balance:
+        return Result.CANNOT_RUN, ""
+    trials = [asyncio.create_task(play(mode)) for mode in (run.mode, "plain")]
+    try:
+        guarded, twin = await asyncio.wait_for(asyncio.gather(*trials), RUN_TIMEOUT)
+    except UnsupportedError:
+        await asyncio.wait(trials)
+        return Result.CANNOT_RUN, ""
+    faults = list(case.judge(guarded, twin))
+    figures = f"lost {len(guarded.lost())} of {len(guarded.calls)}, plain {len(twin.lost())} of {len(twin.calls)}"
+    return Result.FAILS if faults else Result.PASSES, "; ".join([figures, *faults])
+
+
+async def run_all(stage: Stage, runs: list[Run], rows: list[known.Row], jobs: int) -> list[str]:
+    """Returns the differences from the table."""
+    room, results, differences = asyncio.Semaphore(jobs), Counter[Result](), list[str]()
+
+    async def check(run: Run) -> None:
+        async with room:
+            try:
+                result, details = await compare(stage, run)
+            except Exception as error:
+                differences.append(f"{run}: did not finish: {error!r}")
+                return
+        results[result] += 1
+        print(f"[{results.total()}/{len(runs)}] {run}: {result.value}{details and ': '}{details}", flush=True)
+        differences.extend(f"{run}: {each}: {details}" for each in known.differences(rows, run.case.name, run.adapter.name, result))
+
+    await asyncio.gather(*map(check, runs))
+    print(", ".join(f"{result.value}: {results[result]}" for result in Result))
+    return differences
+
+
+async def main(arguments: argparse.Namespace) -> list[str]:
+    available = adapters(arguments.built)
+    page = Path(__file__).with_name("README.md").read_text()
+    rows = known.parse(page, [case.name for case in CASES], [adapter.name for adapter in available])
+    if not (runs := plan(arguments, available)):
+        return ["no case and adapter have these names"]
+    async with AsyncExitStack() as cleanup:
+        stage = Stage(Path(cleanup.enter_context(tempfile.TemporaryDirectory())), arguments.programs, cleanup)
+        await stage.start()
+        return await run_all(stage, runs, rows, arguments.jobs)
+
+
+if __name__ == "__main__":
+    parser = argparse.ArgumentParser(prog="tests/http-adapters", description=__doc__)
+    parser.add_argument("cases", nargs="*", default=["*"], help="patterns such as 'idle/*', or gate")
+    parser.add_argument("--adapters", help="comma-separated patterns such as 'okhttp-*,go'")
+    parser.add_argument("--jobs", type=int, default=16, help="the cases that run at once")
+    parser.add_argument("--built", type=Path, required=True, help=argparse.SUPPRESS)
+    parser.add_argument("--programs", type=Path, required=True, help=argparse.SUPPRESS)
+    # It warns of each write to a connection that a case has cut.
+    logging.getLogger("asyncio").setLevel(logging.ERROR)
+    sys.exit("\n".join(sorted(asyncio.run(main(parser.parse_args())))) or None)

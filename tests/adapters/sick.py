@@ -1,0 +1,131 @@
+"""The cases of a sick service. Each has a bound on what the adapter may lose. The twin shows what the fault costs without it."""
+
+import asyncio
+import itertools
+from collections.abc import Iterator
+from functools import partial
+from typing import Any
+
+from pods import Fault, Layout
+from trial import Case, Trial, describe
+
+TIMEOUT = 2.0  # Seconds.
+RATE, LATENCY = 10, 0.25  # Of overlapping calls, a second and in seconds.
+SMALL_POOL, WAITING_MAX = 5, 100
+
+# The most lost calls while the adapter leaves a sick pod: of 20 serial calls, or of 60 overlapping ones. All those that
+# begin before the first timeout can be lost to a pod that gives no answer.
+SERIAL_MAX, QUICK_MAX, UNANSWERED_MAX = 3, 12, 30
+# The same afterwards, of 20 or 30 calls. A test of the pod costs one, and a new connection can meet it again.
+LATER_MAX = 3
+
+
+def within(bounds: dict[str, int], guarded: Trial, _twin: Trial) -> Iterator[str]:
+    """`bounds` has the most lost calls of each phase."""
+    for phase, bound in bounds.items():
+        if len(lost := guarded.lost(phase)) > bound:
+            yield f"lost {describe(lost)} in the phase `{phase}`, against at most {bound}"
+
+
+async def sick_pod(trial: Trial, fault: Fault, *, overlaps: bool) -> None:
+    if overlaps:
+        await trial.steady(RATE, 2, delay=LATENCY)
+    else:
+        await trial.serial(12)
+    trial.service.set_fault(trial.service.busiest_pod(), fault)
+    trial.phase = "leaving"
+    if overlaps:
+        leaving = await trial.start_steadily(RATE, 6, delay=LATENCY, timeout=TIMEOUT)
+        trial.phase = "later"
+        await asyncio.gather(leaving, trial.steady(RATE, 3, delay=LATENCY, timeout=TIMEOUT))
+    else:
+        await trial.serial(20, timeout=TIMEOUT)
+        trial.phase = "later"
+        await trial.serial(20, timeout=TIMEOUT)
+
+
+async def sick_pod_after_outage(trial: Trial, outage: Fault) -> None:
+    """The outage is too short to trip the breaker, and long enough for a call to each pod."""
+    service = trial.service
+    await trial.serial(12)
+    trial.phase = "outage"
+    for pod in service.pods:
+        service.set_fault(pod, outage)
+    await trial.serial(8, timeout=0.5)
+    for pod in service.pods:
+        service.set_fault(pod, None)
+    trial.phase = "recovery"
+    await trial.serial(20, pause=0.2)
+    service.busiest_pod()
+    await trial.serial(5)
+    await sick_pod(trial, Fault.ERRORS, overlaps=False)
+
+
+async def lost_address(trial: Trial) -> None:
+    """The last address is silent from the start, and each call needs a new connection. The plain client may never dial it."""
+    trial.service.set_fault(trial.service.pods[-1], Fault.SILENT)
+    trial.phase = "leaving"
+    leaving = await trial.start_steadily(RATE, 10, timeout=TIMEOUT)
+    trial.phase = "later"
+    await asyncio.gather(leaving, trial.steady(RATE, 10, timeout=TIMEOUT))
+
+
+async def hang_behind_a_small_pool(trial: Trial) -> None:
+    """200 calls begin during the hang."""
+    service = trial.service
+    await trial.steady(20, 5)
+    trial.phase, trial.most_waiting = "hang", 0
+    for pod in service.pods:
+        service.set_fault(pod, Fault.HANGS)
+    hanging = await trial.start_steadily(20, 10)
+    for pod in service.pods:
+        service.set_fault(pod, None)
+    await hanging
+    trial.phase = "recovery"
+    await trial.steady(20, 2)
+    trial.phase = "later"
+    await trial.steady(20, 1)
+
+
+def frees_its_callers(guarded: Trial, twin: Trial) -> Iterator[str]:
+    yield from within({"warm-up": 0, "later": 0}, guarded, twin)
+    if guarded.most_waiting > WAITING_MAX:
+        yield f"{guarded.most_waiting} callers waited at once, against at most {WAITING_MAX}"
+
+
+async def resets_under_load(trial: Trial, **options: Any) -> None:
+    await trial.steady(20, 1)
+    trial.service.resets_every, trial.phase = 3, "resets"
+    await trial.steady(20, 8, **options)
+
+
+def shows_the_resets(guarded: Trial, _twin: Trial) -> Iterator[str]:
+    counted = sum(each["calls"] for each in guarded.status["failures"] if each["counts"])
+    failed = [call for call in guarded.lost() if call.answer.startswith("failed")]
+    if counted < 0.9 * len(failed) or not failed:
+        yield f"the agent counted {counted} of {len(failed)} failures"
+    if guarded.status["health"]["verdict"] == "healthy":
+        yield "the service reads healthy"
+
+
+def cases() -> Iterator[Case]:
+    balancing = partial(Case, needs_balance=True)
+    for fault, has_one_address, is_http2, overlaps in itertools.product(Fault, *[(False, True)] * 3):
+        addresses, protocol = "one-address" if has_one_address else "four-addresses", "h2" if is_http2 else "h1"
+        is_unanswered = fault in (Fault.HANGS, Fault.SILENT)
+        leaving = (UNANSWERED_MAX if is_unanswered else QUICK_MAX) if overlaps else SERIAL_MAX
+        yield balancing(
+            f"sick-pod/{fault.value}/{addresses}/{'overlapping' if overlaps else 'serial'}/{protocol}",
+            partial(sick_pod, fault=fault, overlaps=overlaps),
+            partial(within, {"warm-up": 0, "leaving": leaving, "later": LATER_MAX}),
+            Layout(has_one_address, is_http2),
+            {"serial": None if overlaps else 1},
+        )
+    for outage in (Fault.ERRORS, Fault.HANGS):
+        bounds = {"warm-up": 0, "leaving": SERIAL_MAX, "later": LATER_MAX}
+        yield balancing(f"after-outage/{outage.value}", partial(sick_pod_after_outage, outage=outage), partial(within, bounds))
+    yield balancing("lost-address", lost_address, partial(within, {"later": 8}), Layout(requests_per_connection=1))
+    yield Case("hang-behind-a-small-pool", hang_behind_a_small_pool, frees_its_callers, client={"pool": SMALL_POOL})
+    for (body, source), is_http2 in itertools.product({"bytes": {}, "one-shot": {"source": "once"}}.items(), (False, True)):
+        name, script = f"resets-under-load/{body}/{'h2' if is_http2 else 'h1'}", partial(resets_under_load, upload=10, **source)
+        yield Case(name, script, shows_the_resets, Layout(is_http2=is_http2))

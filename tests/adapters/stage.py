@@ -1,0 +1,112 @@
+"""What all trials share: the network, the DNS server, the certificate, the agent and the callers.
+
+It must run in network and mount namespaces of its own.
+"""
+
+import asyncio
+import itertools
+import json
+import os
+import ssl
+import subprocess
+from collections.abc import AsyncIterator, Mapping
+from contextlib import AsyncExitStack, asynccontextmanager
+from pathlib import Path
+from typing import Any
+
+from adapters import Adapter
+from callers import Caller
+from names import Names
+from pods import NETWORK, Service
+from trial import Case, Trial
+
+DOMAIN = "pods.test"
+FIRST_PORT = 11_000  # fetch refuses some lower ones.
+START_TIMEOUT = 60  # Seconds.
+
+
+class Stage:
+    def __init__(self, folder: Path, programs: Path, cleanup: AsyncExitStack) -> None:
+        self._folder, self._programs, self._cleanup = folder, programs, cleanup
+        self._names, self._ports = Names(), itertools.count(FIRST_PORT)
+        self._callers: dict[str, asyncio.Task[Caller]] = {}
+        self._environment = {"HOME": str(folder), "PATH": os.environ["PATH"], "BREAKERD_SOCKET": f"{folder}/agent.sock"}
+        self._environment |= dict.fromkeys(("SSL_CERT_FILE", "NODE_EXTRA_CA_CERTS"), f"{folder}/cert.pem")
+        (folder / "resolv.conf").write_text("nameserver 127.0.0.1\n")
+        for command in (
+            "mount --bind resolv.conf /etc/resolv.conf",
+            "ip link set lo up",
+            f"ip address add {NETWORK}.1/24 dev lo",
+            "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -keyout key.pem -out cert.pem "
+            f"-subj /CN=pods -addext subjectAltName=DNS:*.{DOMAIN}",
+        ):
+            subprocess.run(command.split(), cwd=folder, check=True, capture_output=True)
+        self._tls = {is_http2: self._tls_context("h2" if is_http2 else "http/1.1") for is_http2 in (False, True)}
+
+    async def start(self) -> None:
+        await asyncio.get_running_loop().create_datagram_endpoint(lambda: self._names, ("127.0.0.1", 53))
+        agent = await asyncio.create_subprocess_exec(
+            self._programs / "breakerd",
+            *(f"--socket={self._environment['BREAKERD_SOCKET']}", "--gossip-listen=off", "--http-listen=off"),
+            env=self._environment,
+            stderr=subprocess.DEVNULL,
+        )
+        self._cleanup.push_async_callback(agent.wait)
+        self._cleanup.callback(agent.kill)
+        await asyncio.wait_for(self._wait_for_agent(), START_TIMEOUT)
+
+    @asynccontextmanager
+    async def trial(self, case: Case, adapter: Adapter, mode: str) -> AsyncIterator[Trial]:
+        caller, port = await self._caller(adapter), next(self._ports)
+        client, _ = await caller.ask("open", mode=mode, http2=int(case.layout.is_http2), **case.client)
+        service = Service(case.layout, port, self._tls[case.layout.is_http2] if adapter.has_tls else None)
+        host = f"s{port}.{DOMAIN}"
+
+        def publish(addresses: list[str]) -> None:
+            self._names.addresses |= dict.fromkeys((host, f"other-{host}"), addresses)
+
+        publish(service.addresses)
+        trial = Trial(caller, client, service, host, publish)
+        try:
+            yield trial
+            await caller.ask("close", client=client)
+            if mode != "plain":
+                trial.status = await self._status(trial.name)
+        finally:
+            service.close()
+
+    async def _caller(self, adapter: Adapter) -> Caller:
+        async def start() -> Caller:
+            log = self._folder / f"{adapter.name}.log"
+            caller = await Caller.start(adapter.command, self._environment | adapter.environment, log)
+            self._cleanup.push_async_callback(caller.stop)
+            return caller
+
+        if adapter.name not in self._callers:
+            self._callers[adapter.name] = asyncio.create_task(start())
+        return await self._callers[adapter.name]
+
+    async def _wait_for_agent(self) -> None:
+        while not await self._breakerctl("status"):  # noqa: ASYNC110 - another process has no event
+            await asyncio.sleep(0.1)
+
+    async def _status(self, service: str) -> Mapping[str, Any]:
+        status: Mapping[str, Any] = json.loads(await self._breakerctl("status", service))["services"][0]
+        return status
+
+    async def _breakerctl(self, *arguments: str) -> bytes:
+        process = await asyncio.create_subprocess_exec(
+            self._programs / "breakerctl",
+            *("--format=json", "--deadline=10s", *arguments),
+            env=self._environment,
+            stdout=subprocess.PIPE,
+            stderr=subprocess.DEVNULL,
+        )
+        output, _ = await process.communicate()
+        return b"" if process.returncode else output
+
+    def _tls_context(self, protocol: str) -> ssl.SSLContext:
+        context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+        context.load_cert_chain(self._folder / "cert.pem", self._folder / "key.pem")
+        context.set_alpn_protocols([protocol])
+        return context

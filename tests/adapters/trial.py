@@ -1,0 +1,107 @@
+"""One client's run of a case, against a service of its own."""
+
+import asyncio
+import time
+from collections.abc import Awaitable, Callable, Iterator, Mapping
+from dataclasses import dataclass, field
+from typing import Any
+from urllib.parse import urlencode
+
+import answers
+from callers import Caller
+from pods import Layout, Service
+
+PATIENT = 30.0  # Seconds, the timeout of a call that is not meant to reach it.
+OPTIONS_OF_SEND = ("upload", "source", "read", "cancel")
+
+
+@dataclass
+class Call:
+    key: str
+    phase: str
+    upload: int
+    answer: str = "unfinished"
+    is_served: bool = False
+    is_spared: bool = False  # Whether the case itself cuts it short, so that the twin may lose it.
+
+
+class Trial:
+    """Both trials of a case number their calls alike."""
+
+    def __init__(self, caller: Caller, client: str, service: Service, host: str, publish: Callable[[list[str]], None]) -> None:
+        self._caller, self._client = caller, client
+        self.service, self.publish = service, publish
+        self.name = f"{host}:{service.port}"
+        self.origin, self.other_origin = (f"{'https' if service.tls else 'http'}://{each}{self.name}" for each in ("", "other-"))
+        self.calls: list[Call] = []
+        self.phase = "warm-up"
+        self.waiting = self.most_waiting = 0
+        self.status: Mapping[str, Any] = {}  # The agent's, of the service at the end.
+        self.is_over = False  # Set for a twin that would only keep waiting for timeouts.
+
+    def lost(self, *phases: str) -> list[Call]:
+        return [call for call in self.calls if not call.is_served and (call.phase in phases or not phases)]
+
+    def call(self, *, timeout: float = PATIENT, attempts: int = 1, is_spared: bool = False, **options: Any) -> Awaitable[None]:
+        """Starts a call. `options` are those of the caller's `send`, and the parameters of `answers`.
+
+        The program makes up to `attempts` while the call fails without a response. Like most, it gives up at a rejection.
+        """
+        self.calls.append(call := Call(str(len(self.calls)), self.phase, options.get("upload", 0), is_spared=is_spared))
+        sent = {name: options.pop(name) for name in OPTIONS_OF_SEND if name in options}
+        query = {"key": call.key, "service": self.name} | {name: str(value) for name, value in options.items()}
+        return asyncio.create_task(self._send(call, query, sent, timeout, attempts))
+
+    async def serial(self, count: int, pause: float = 0.05, **options: Any) -> None:
+        for _ in range(count):
+            if not self.is_over:
+                await self.call(**options)
+                await asyncio.sleep(pause)
+
+    async def burst(self, count: int, **options: Any) -> None:
+        await asyncio.gather(*[self.call(**options) for _ in range(count)])
+
+    async def start_steadily(self, rate: float, seconds: float, **options: Any) -> Awaitable[object]:
+        """Starts calls whether or not earlier ones have ended. The result waits for them."""
+        calls = []
+        for _ in range(round(rate * seconds)):
+            calls.append(self.call(**options))
+            await asyncio.sleep(1 / rate)
+        return asyncio.gather(*calls)
+
+    async def steady(self, rate: float, seconds: float, **options: Any) -> None:
+        await (await self.start_steadily(rate, seconds, **options))
+
+    async def _send(self, call: Call, query: answers.Query, sent: dict[str, Any], timeout: float, attempts: int) -> None:
+        url, length = f"{self.origin}/?{urlencode(query)}", 0 if "read" in sent else answers.body_length(query)
+        self.waiting += 1
+        self.most_waiting = max(self.most_waiting, self.waiting)
+        for _ in range(attempts):
+            began = time.monotonic()
+            _, words = await self._caller.ask("send", client=self._client, url=url, timeout=round(timeout * 1000), **sent)
+            # A client that times each phase can answer after the timeout.
+            call.answer = " ".join(words) + (" late" if time.monotonic() - began > timeout else "")
+            if words[0] != "failed":
+                break
+        self.waiting -= 1
+        call.is_served = call.answer == f"answered 200 {length}"
+        if call.is_served and (received := self.service.uploads[call.key]) != call.upload:
+            call.is_served, call.answer = False, f"the server got {received} of {call.upload} bytes"
+
+
+# Yields what is wrong with the adapter's trial, given the twin's.
+Judge = Callable[[Trial, Trial], Iterator[str]]
+
+
+@dataclass(frozen=True)
+class Case:
+    name: str
+    script: Callable[[Trial], Awaitable[None]]
+    judge: Judge
+    layout: Layout = field(default_factory=Layout)
+    client: Mapping[str, object] = field(default_factory=dict)  # The options of the caller's `open`.
+    needs_balance: bool = False
+
+
+def describe(calls: list[Call]) -> str:
+    return f"{len(calls)} calls, such as {calls[0].key} ({calls[0].answer[:200]})"
