@@ -221,5 +221,11 @@
         <module>drivers</module>
       </modules>
     </profile>
+    <profile>
+      <id>http-tests</id>
+      <modules>
+        <module>http-tests</module>
+      </modules>
+    </profile>
   </profiles>
 </project>
