@@ -1,0 +1,160 @@
+//! The suite's caller for reqwest's middleware. `callers.py` describes its commands.
+
+#![expect(clippy::print_stdout, reason = "the answers are its output")]
+
+use std::collections::HashMap;
+use std::pin::Pin;
+use std::sync::{Arc, Mutex};
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+use axum::body::Bytes;
+use axum::http::Extensions;
+use breaker_client::middleware::{BreakerMiddleware, Never};
+use breaker_client::{CallError, Client};
+use futures_util::FutureExt;
+use futures_util::future::BoxFuture;
+use http_body::Frame;
+use reqwest::{Body, Request, Response};
+use reqwest_middleware::{ClientBuilder, ClientWithMiddleware, Error, Next, Result};
+use reqwest_retry::policies::ExponentialBackoff;
+use reqwest_retry::{RetryError, RetryTransientMiddleware};
+
+type Options = HashMap<String, String>;
+type Callers = Mutex<HashMap<String, Arc<Caller>>>;
+
+struct Caller {
+    options: Options,
+    plain: reqwest::Client,
+    breaker: Option<Client>,
+    unread: Mutex<Vec<Response>>,
+}
+
+/// An upload of this many more bytes, which does not state its length.
+struct OneShot(usize);
+
+fn main() -> std::io::Result<()> {
+    let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
+    let callers = Arc::new(Callers::default());
+    for line in std::io::stdin().lines() {
+        runtime.spawn(obey(Arc::clone(&callers), line?));
+    }
+    Ok(())
+}
+
+async fn obey(callers: Arc<Callers>, line: String) {
+    let words: Vec<&str> = line.split(' ').collect();
+    let options = words.iter().filter_map(|word| word.split_once('='));
+    let options: Options = options.map(|(name, value)| (name.to_owned(), value.to_owned())).collect();
+    let callers = || callers.lock().expect("no command panics");
+    let answer = match words[1] {
+        "open" if options.contains_key("pool") || options["mode"] == "balanced" => "unsupported".to_owned(),
+        "open" => {
+            callers().insert(words[0].to_owned(), Arc::new(Caller::open(options)));
+            "ok".to_owned()
+        }
+        "send" => {
+            let caller = Arc::clone(&callers()[&options["client"]]);
+            let patience = number(&options, "cancel").map_or(Duration::MAX, Duration::from_millis);
+            match tokio::time::timeout(patience, caller.send(&options)).await {
+                Ok(Ok(answer)) => answer,
+                Ok(Err(error)) if is_rejection(&error) => format!("rejected {error}"),
+                Ok(Err(error)) => format!("failed {:#}", anyhow::Error::new(error)),
+                Err(_) => "failed cancelled".to_owned(),
+            }
+        }
+        _ => {
+            let caller = callers().remove(&options["client"]).expect("the client is open");
+            caller.unread.lock().expect("no command panics").clear();
+            if let Some(breaker) = &caller.breaker {
+                breaker.flush().await.expect("the agent runs");
+            }
+            "ok".to_owned()
+        }
+    };
+    println!("{} {answer}", words[0]);
+}
+
+impl Caller {
+    fn open(options: Options) -> Self {
+        let plain = reqwest::Client::builder().no_proxy().pool_max_idle_per_host(100);
+        let plain = if options.contains_key("http2") { plain.http2_prior_knowledge() } else { plain };
+        let breaker = (options["mode"] != "plain").then(Client::connect_default);
+        Self { options, plain: plain.build().expect("the settings are valid"), breaker, unread: Mutex::default() }
+    }
+
+    /// Guards the pool anew for each call, so `guard=each` changes nothing.
+    fn http(&self) -> ClientWithMiddleware {
+        let mut http = ClientBuilder::new(self.plain.clone());
+        if self.options.contains_key("retries") {
+            let policy = ExponentialBackoff::builder().retry_bounds(PAUSE, PAUSE).build_with_max_retries(2);
+            http = http.with(RetryTransientMiddleware::new_with_policy(policy));
+        }
+        http = match self.breaker.clone() {
+            Some(breaker) if self.options.contains_key("named") => {
+                http.with(BreakerMiddleware::new(breaker, |request| {
+                    request.url().query_pairs().find(|(name, _)| name == "service").expect("the query names it").1
+                }))
+            }
+            Some(breaker) => http.with(BreakerMiddleware::by_host(breaker)),
+            None => http,
+        };
+        if self.options.contains_key("hook") { http.with(intercept) } else { http }.build()
+    }
+
+    async fn send(&self, options: &Options) -> Result<String> {
+        let (http, url) = (self.http(), &options["url"]);
+        let request = match number(options, "upload") {
+            Some(length) if options.contains_key("source") => http.post(url).body(Body::wrap(OneShot(length))),
+            Some(length) => http.post(url).body(vec![b'x'; length]),
+            None => http.get(url),
+        };
+        let timeout = Duration::from_millis(number(options, "timeout").expect("each call has a timeout"));
+        let response = request.timeout(timeout).send().await?;
+        let (status, mut length) = (response.status().as_u16(), 0);
+        match options.get("read").map(String::as_str) {
+            Some("never") => self.unread.lock().expect("no command panics").push(response),
+            Some(_) => drop(response),
+            None => length = response.bytes().await?.len(),
+        }
+        Ok(format!("answered {status} {length}"))
+    }
+}
+
+/// Serves for both hooks: it reads a body that is in memory, and any error fails its call.
+fn intercept<'a>(request: Request, extensions: &'a mut Extensions, next: Next<'a>) -> BoxFuture<'a, Result<Response>> {
+    std::hint::black_box(request.body().and_then(Body::as_bytes));
+    next.run(request, extensions).boxed()
+}
+
+fn is_rejection(error: &Error) -> bool {
+    let Error::Middleware(error) = error else { return false };
+    match error.downcast_ref() {
+        Some(RetryError::Error(err) | RetryError::WithRetries { err, .. }) => is_rejection(err),
+        None => matches!(error.downcast_ref(), Some(CallError::<Never>::Rejected(_))),
+    }
+}
+
+fn number<T: std::str::FromStr>(options: &Options, name: &str) -> Option<T> {
+    options.get(name)?.parse().ok()
+}
+
+impl http_body::Body for OneShot {
+    type Data = Bytes;
+    type Error = Never;
+
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        _: &mut Context<'_>,
+    ) -> Poll<Option<std::result::Result<Frame<Bytes>, Never>>> {
+        let length = self.0.min(PIECE);
+        self.0 -= length;
+        Poll::Ready((length > 0).then(|| Ok(Frame::data(vec![b'x'; length].into()))))
+    }
+}
+
+/// The bytes that an upload's source yields at once, as a reader of files would.
+const PIECE: usize = 65_536;
+
+/// The wait before a retry, which is no subject of the suite.
+const PAUSE: Duration = Duration::from_millis(1);
