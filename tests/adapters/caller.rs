@@ -78,7 +78,7 @@ async fn obey(callers: Arc<Callers>, line: String) {
 impl Caller {
     fn open(options: Options) -> Self {
         let plain = reqwest::Client::builder().no_proxy().pool_max_idle_per_host(100);
-        let plain = if options.contains_key("http2") { plain.http2_prior_knowledge() } else { plain };
+        let plain = if number(&options, "http2") == Some(1) { plain.http2_prior_knowledge() } else { plain };
         let breaker = (options["mode"] != "plain").then(Client::connect_default);
         Self { options, plain: plain.build().expect("the settings are valid"), breaker, unread: Mutex::default() }
     }
