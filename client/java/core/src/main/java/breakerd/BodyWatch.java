@@ -58,6 +58,7 @@ public final class BodyWatch {
     permit.reading();
     try {
       T result = read.run();
+      permit.noteHeard();
       if (result instanceof Number count && count.longValue() == -1) {
         end.accept(Outcome.SUCCESS);
       } else if (stream != null && result instanceof Number) {

@@ -224,6 +224,16 @@ final class Choice {
     }
   }
 
+  /** Like {@link #record}, for an outcome that says nothing about the instance. */
+  void recordUncounted(Outcome outcome) {
+    synchronized (balancer) {
+      if (call != null && recorded == null) {
+        record(Outcome.CANCELLED);
+        recorded = outcome;
+      }
+    }
+  }
+
   /** Records that the other attempt has ended the call. Only being overtaken counts against the instance. */
   void recordLoss(boolean wasOvertaken) {
     synchronized (balancer) {

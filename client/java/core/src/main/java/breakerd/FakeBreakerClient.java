@@ -226,6 +226,7 @@ public final class FakeBreakerClient extends BreakerClient {
     private final AtomicInteger failures = new AtomicInteger();
     private final AtomicInteger rejections = new AtomicInteger();
     private final StreamHistory streams = new StreamHistory();
+    private final ClientQueue clientQueue = new ClientQueue();
     private final FallbackStore fallback = new FallbackStore();
     private final RetryBudget budget = new RetryBudget();
     private final FakeAgent agent;
@@ -249,6 +250,11 @@ public final class FakeBreakerClient extends BreakerClient {
     @Override
     public StreamHistory streams() {
       return streams;
+    }
+
+    @Override
+    public ClientQueue clientQueue() {
+      return clientQueue;
     }
 
     @Override

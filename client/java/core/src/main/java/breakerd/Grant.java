@@ -10,6 +10,11 @@ final class Grant {
   private static final int RESTING = 1;
   private static final int USED = 2;
 
+  // The stages of an HTTP adapter's call, which the state holds beside RESTING.
+  static final int NO_STAGE = 0;
+  static final int QUEUED = 4;
+  static final int SENT = 8;
+
   final Terms terms;
 
   /** Zero if the call is not timed. */
@@ -51,6 +56,8 @@ final class Grant {
     }
 
     StreamHistory streams();
+
+    ClientQueue clientQueue();
   }
 
   /** A finished call. */
@@ -82,7 +89,7 @@ final class Grant {
   }
 
   boolean holdsWorker() {
-    return worker != null && state == WAITING;
+    return worker != null && (state & (RESTING | USED)) == WAITING;
   }
 
   boolean isUsed() {
@@ -96,7 +103,7 @@ final class Grant {
 
   /** Sets whether the call is open without waiting for the service. The agent would take it for a hang. */
   void setResting(boolean isResting) {
-    if (!STATE.compareAndSet(this, isResting ? WAITING : RESTING, isResting ? RESTING : WAITING)) {
+    if (!change(RESTING, isResting ? RESTING : WAITING)) {
       return;
     }
     if (!terms.isPermit()) {
@@ -110,9 +117,41 @@ final class Grant {
     }
   }
 
+  /** Sets whether the call waits for a connection of its HTTP client, or for the service. It keeps its worker and its slot. */
+  void setStage(int stage) {
+    change(QUEUED | SENT, stage);
+  }
+
+  /** Replaces some bits of the state. Returns false if they are already set, or if the grant is used. */
+  private boolean change(int mask, int bits) {
+    for (int before = state; before != USED && (before & mask) != bits; before = state) {
+      int after = before & ~mask | bits;
+      if (STATE.compareAndSet(this, before, after)) {
+        countStage(before, after);
+        return true;
+      }
+    }
+    return false;
+  }
+
+  /** Marks it as used, and returns its earlier state without the stage. */
+  private int use() {
+    int before = STATE.getAndSet(this, USED);
+    countStage(before, USED);
+    return before & (RESTING | USED);
+  }
+
+  /** A resting call counts in no stage. */
+  private void countStage(int before, int after) {
+    if (((before | after) & (QUEUED | SENT)) != NO_STAGE) {
+      int queued = terms.isPermit() ? 0 : (after == QUEUED ? 1 : 0) - (before == QUEUED ? 1 : 0);
+      ledger.clientQueue().add(queued, (after == SENT ? 1 : 0) - (before == SENT ? 1 : 0));
+    }
+  }
+
   /** Frees the slot and the worker, and moves the right to report to a new grant. Returns null if it is used. */
   Grant defer(long tookNanos) {
-    int before = STATE.getAndSet(this, USED);
+    int before = use();
     if (before == USED) {
       return null;
     }
@@ -124,7 +163,7 @@ final class Grant {
   }
 
   void settle(Ended call) {
-    int before = STATE.getAndSet(this, USED);
+    int before = use();
     if (before == RESTING && !terms.isPermit()) {
       ledger.addInFlight(1);
     }

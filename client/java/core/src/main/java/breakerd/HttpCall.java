@@ -3,8 +3,12 @@ package breakerd;
 import java.io.IOException;
 import java.io.InterruptedIOException;
 import java.lang.ref.Cleaner;
+import java.util.Arrays;
+import java.util.Collections;
 import java.util.List;
 import java.util.Optional;
+import java.util.Set;
+import java.util.WeakHashMap;
 import java.util.concurrent.CancellationException;
 import java.util.function.Function;
 import java.util.function.UnaryOperator;
@@ -15,9 +19,13 @@ import java.util.regex.Pattern;
  * service's call, and takes a new permit. Applications do not need this class.
  */
 public final class HttpCall {
+  /** A healthy server may have closed a connection that was idle for this long. Few use a shorter limit. */
+  public static final long IDLE_NANOS = 1_000_000_000;
+
   private static final Pattern STREAMS =
       Pattern.compile("(?i)\\s*(text/event-stream|application/x-ndjson|multipart/x-mixed-replace)\\s*(;.*)?");
   private static final ThreadLocal<HttpCall> CURRENT = new ThreadLocal<>();
+  private static final Set<Throwable> EXCUSED = Collections.synchronizedSet(Collections.newSetFromMap(new WeakHashMap<>()));
 
   /** Where the present or the next request goes. */
   HttpTarget target;
@@ -39,6 +47,9 @@ public final class HttpCall {
 
   /** Null without {@code balance}. */
   private volatile HttpExchange exchange;
+
+  /** The error of the present request, if its connection had died while it was idle. Otherwise it is null. */
+  private IOException deadConnection;
 
   /** The client's part of a call. */
   public interface Request<T, E extends Exception> {
@@ -76,6 +87,11 @@ public final class HttpCall {
     return mediaType != null && STREAMS.matcher(mediaType).matches();
   }
 
+  /** Returns whether an adapter has blamed this exception on a dead idle connection or on its client's queue. */
+  public static boolean isExcused(Throwable error) {
+    return Classifier.causes(error).anyMatch(EXCUSED::contains);
+  }
+
   /** Lets the client get a response, and ends the call if it gets none. Meanwhile, this is the {@link #current} call. */
   public <T, E extends Exception> T send(Request<T, E> request) throws IOException, E {
     HttpCall enclosing = CURRENT.get();
@@ -85,7 +101,14 @@ public final class HttpCall {
       return request.run();
     } catch (Throwable error) {
       endExchange(Outcome.SUCCESS);
-      permit.report(target.service().equals(name) ? ofNoResponse(error) : Outcome.SUCCESS);
+      if (isOfDeadConnection(error)) {
+        counting.noteDeadConnection();
+      }
+      Outcome outcome = target.service().equals(name) ? ofNoResponse(error) : Outcome.SUCCESS;
+      if (counting.excuses(outcome)) {
+        EXCUSED.add(error);
+      }
+      permit.report(outcome);
       throw error;
     } finally {
       CURRENT.set(enclosing);
@@ -102,11 +125,36 @@ public final class HttpCall {
   public void enter(HttpTarget next) throws InterruptedIOException {
     target = next;
     dialled = List.of();
+    deadConnection = null;
     carry(null);
     if (!next.service().equals(name)) {
       permit.report(Outcome.SUCCESS);
       acquire();
     }
+  }
+
+  /** Records that the request waits for a connection of the client's own bounded pool. That is not the service's time. */
+  public void awaitConnection() {
+    counting.setStage(Grant.QUEUED);
+  }
+
+  /** Records that the request waits for the service, which includes resolving its name and connecting. */
+  public void awaitService() {
+    counting.setStage(Grant.SENT);
+  }
+
+  /** Records the headers of any response. The client may pause before it sends the request again. */
+  public void noteResponse() {
+    counting.noteHeard();
+    counting.setStage(Grant.NO_STAGE);
+  }
+
+  /**
+   * Takes the error of a request that has got no byte of a response, on a connection that was idle for {@link #IDLE_NANOS}. If
+   * that is a reset or a close, and it ends the call, the call does not count.
+   */
+  public void blameIdleConnection(IOException error) {
+    deadConnection = classify.apply(error).result() == Outcome.Result.FAILURE ? error : null;
   }
 
   /** Returns an observer for one transfer of the request's body. */
@@ -132,6 +180,7 @@ public final class HttpCall {
           ending -> endExchange(ending.isFailure() ? ending : Outcome.SUCCESS)));
     }
     permit.responded();
+    awaitService();
     return Optional.of(new BodyWatch(permit, null, ofBroken, Dropped.BODIES, ending -> endExchange(ofConnection(ending))));
   }
 
@@ -163,6 +212,12 @@ public final class HttpCall {
 
   Service targetService() {
     return client.service(target.service().equals(name) ? counting.serviceName() : target.service());
+  }
+
+  /** Apache's client may replace the exception with a copy that has the same stack trace. */
+  boolean isOfDeadConnection(Throwable error) {
+    return deadConnection != null && Classifier.causes(error).anyMatch(cause -> cause.getClass() == deadConnection.getClass()
+        && Arrays.equals(cause.getStackTrace(), deadConnection.getStackTrace()));
   }
 
   Outcome ofNoResponse(Throwable error) {

@@ -67,7 +67,7 @@ public final class HttpExchange {
    * against the address only if the client does not send the request again.
    */
   public void fail(Throwable error) {
-    Outcome outcome = call.ofConnection(call.ofNoResponse(error));
+    Outcome outcome = call.isOfDeadConnection(error) ? Outcome.CANCELLED : call.ofConnection(call.ofNoResponse(error));
     if (isReused && attempt != null && outcome.result() == Outcome.Result.FAILURE) {
       undecided = attempt;
       attempt = null;

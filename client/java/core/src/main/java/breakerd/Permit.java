@@ -95,6 +95,12 @@ public final class Permit {
   /** Null until a response has begun. */
   private BodyClock body;
 
+  /** Null until the call has asked an HTTP client's bounded pool for a connection. */
+  private QueueClock queue;
+
+  /** Whether its latest request has failed on a connection that had died while it was idle. */
+  private boolean hasMetDeadConnection;
+
   /** The outcome so far of a call that may stay open. */
   private record Provisional(Ended call, long since) {}
 
@@ -353,6 +359,43 @@ public final class Permit {
     return body == null && upload != null && upload.blamesCaller(outcome.result()) ? Outcome.CANCELLED : effective(outcome);
   }
 
+  /** Records what an HTTP adapter's call waits for, as one of the stages of a {@link Grant}. */
+  synchronized void setStage(int stage) {
+    if (hasEnded || grant == null) {
+      return;
+    }
+    if (stage == Grant.QUEUED) {
+      queue = queue == null ? new QueueClock(grant.ledger.clientQueue()) : queue;
+      queue.enter();
+    } else if (queue != null) {
+      queue.leave();
+    }
+    hasMetDeadConnection = false;
+    grant.setStage(stage);
+  }
+
+  /** Records a sign of life from the service. An established stream still does so after its call has ended. */
+  void noteHeard() {
+    Grant held = grant;
+    if (held != null) {
+      held.ledger.clientQueue().noteHeard();
+    }
+  }
+
+  /** Keeps the call from counting, unless it makes another request. */
+  synchronized void noteDeadConnection() {
+    hasMetDeadConnection = true;
+  }
+
+  /** Returns whether this outcome would not count as it is, because of an HTTP client's connection or queue. */
+  synchronized boolean excuses(Outcome outcome) {
+    return substituteFor(endedNow(outcome)) != null;
+  }
+
+  private Ended substituteFor(Ended call) {
+    return hasMetDeadConnection ? Ended.UNUSED : queue == null ? null : queue.substitute(call);
+  }
+
   /** Records whether an upload waits for the caller's own data. Meanwhile, the call is neither in flight nor timed. */
   public synchronized void producing(boolean isProducing) {
     if (body == null) {
@@ -469,6 +512,7 @@ public final class Permit {
     Grant held;
     boolean hidesFailure;
     boolean isOwnAnswer;
+    Ended substitute;
     synchronized (this) {
       if (hasEnded) {
         return;
@@ -481,6 +525,9 @@ public final class Permit {
         kept.release();
       }
       held = grant;
+      substitute = isLoser ? null : substituteFor(call);
+      // Fallbacks and retries still get the outcome, but neither this permit nor an enclosing one counts it.
+      hasInnerFailure |= substitute != null;
       hidesFailure = hasInnerFailure && !outcome.isFailure();
       isOwnAnswer = outcome.isAnswer() && !hasInnerFailure && !isLent && pending == null;
       noteHang(outcome.result());
@@ -493,6 +540,8 @@ public final class Permit {
       } else if (isLent && (!outcome.isFailure() || hasInnerFailure)) {
         // The inner call outlives this one, as a response body does, and reports when it ends.
         held = null;
+      } else if (substitute != null) {
+        call = substitute;
       } else if (hasInnerFailure || pending != null && !overrules(outcome, pending.outcome())) {
         call = Objects.requireNonNullElse(pending, Ended.UNUSED);
       }
@@ -500,11 +549,17 @@ public final class Permit {
     if (outcome.result() != Outcome.Result.SUCCESS) {
       tellObserver(outcome);
     }
-    if (route != null && route.end(outcome) && held != null) {
+    if (route != null && route.end(substitute == null ? outcome : Outcome.CANCELLED) && held != null) {
       held.isConfined = true;
+    }
+    if (substitute != null && outcome.isFailure() && chooser() != null) {
+      chooser().service.choice.recordUncounted(outcome);
     }
     if (service.choice != null || call.outcome().isFailure()) {
       tellChoice(call.outcome(), held);
+    }
+    if (outer != null && held != null) {
+      held.setStage(Grant.NO_STAGE);
     }
     if ((outer == null || !outer.takeBack(this, held, call)) && held != null) {
       held.settle(call);
@@ -532,12 +587,18 @@ public final class Permit {
     return attempt != null && attempt.hasLost();
   }
 
-  /** Reports the instance of this call, or of the nearest related one around it. That must precede the service's report. */
-  private void tellChoice(Outcome outcome, Grant held) {
+  /** Returns this permit if it has chosen an instance, or else the nearest related one around it that has, or null. */
+  private Permit chooser() {
     Permit chooser = this;
     while (chooser != null && chooser.service.choice == null) {
       chooser = chooser.outer;
     }
+    return chooser;
+  }
+
+  /** Reports the chosen instance. That must precede the service's report. */
+  private void tellChoice(Outcome outcome, Grant held) {
+    Permit chooser = chooser();
     if (chooser != null && chooser.service.choice.record(outcome) && held != null) {
       held.isConfined = true;
     }
@@ -589,7 +650,7 @@ public final class Permit {
     if (body != null) {
       return provisional.call().tookNanos() + body.waitedNanos();
     }
-    return System.nanoTime() - began - (upload == null ? 0 : upload.callerNanos());
+    return System.nanoTime() - began - (upload == null ? 0 : upload.callerNanos()) - (queue == null ? 0 : queue.queuedNanos());
   }
 
   private void setResting(boolean isResting) {

@@ -94,6 +94,7 @@ final class Tally implements Grant.Ledger, Outbox.Source {
   private final StringBuilder durations = new StringBuilder();
 
   private final StreamHistory streams = new StreamHistory();
+  private final ClientQueue clientQueue = new ClientQueue();
 
   /** The calls of earlier batches, and those with a permit. */
   private long earlierCalls;
@@ -418,6 +419,11 @@ final class Tally implements Grant.Ledger, Outbox.Source {
   }
 
   @Override
+  public ClientQueue clientQueue() {
+    return clientQueue;
+  }
+
+  @Override
   public void report(Terms terms, Outcome outcome, long tookNanos) {
     Decision current = decision;
     if (outcome.result() != Result.SUCCESS || tookNanos != 0 || current == null || current.terms() != terms) {
@@ -501,7 +507,8 @@ final class Tally implements Grant.Ledger, Outbox.Source {
     inFlight += calls;
     earlierCalls += calls;
     noteUse();
-    final String line = Protocol.line("used", name, calls, rejected, Math.max(inFlight, 0), fallbacks, answered,
+    long withService = Math.max(inFlight - clientQueue.callsHeldBack(), 0);
+    final String line = Protocol.line("used", name, calls, rejected, withService, fallbacks, answered,
         fallback.isUsed() ? 1 : 0, policyFallbacks, policyAnswered);
     rejected = 0;
     fallbacks = 0;

@@ -53,6 +53,7 @@ public final class UploadWatch {
       hasFailed = true;
       throw error;
     }
+    permit.noteHeard();
     permit.producing(true);
   }
 

@@ -55,6 +55,46 @@ class ReportingTest {
     assertEquals(2, outbox.outcomesLost());
   }
 
+  private Permit inStage(int stage) {
+    Permit permit = pay.acquire();
+    permit.setStage(stage);
+    return permit;
+  }
+
+  @Test
+  void queuedCallsAreInFlightOnlyWhileTheServiceStalls() {
+    final Permit queued = inStage(Grant.QUEUED);
+    assertEquals(0, inFlight());
+    Permit sent = inStage(Grant.SENT);
+    assertEquals(2, inFlight());
+    sent.responded();
+    assertEquals(0, inFlight());
+    sent.reading();
+    sent.noteHeard();
+    assertEquals(1, inFlight());
+    sent.report(Outcome.SUCCESS);
+    queued.report(Outcome.ABANDONED);
+    inStage(Grant.NO_STAGE);
+    assertEquals(1, inFlight());
+    assertEquals(List.of("1", "cancelled"), outcomes(Outbox.Discard.NONE).stream().map(line -> line.text(3)).toList());
+  }
+
+  @Test
+  void timeoutAfterALongerQueueIsAbandonedOnceWithTheServicesTime() throws Exception {
+    String answer = pay.execute(() -> {
+      Permit call = inStage(Grant.QUEUED);
+      Thread.sleep(500);
+      call.setStage(Grant.SENT);
+      Thread.sleep(10);
+      call.report(Outcome.TIMEOUT);
+      throw new TimeoutException();
+    }, error -> "fallback");
+    assertEquals("fallback", answer);
+    List<Line> lines = outcomes(Outbox.Discard.NONE);
+    assertEquals(List.of("abandoned"), lines.stream().map(line -> line.text(3)).toList());
+    assertTrue(lines.get(0).number(4) < 500_000);
+  }
+
   @Test
   void untimedSuccessesKeepTheirOrderAndTicket() {
     for (String ticket : List.of("d1", "d2")) {

@@ -7,6 +7,7 @@ import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import breakerd.FakeBreakerClient;
 import breakerd.RejectedException;
+import breakerd.Service;
 import breakerd.http.Caller.Mode;
 import breakerd.http.Caller.Reply;
 import breakerd.http.Caller.Settings;
@@ -39,6 +40,7 @@ import org.junit.jupiter.params.provider.EnumSource;
 @Timeout(60)
 abstract class AdapterContract {
   static final Duration PATIENT = Duration.ofSeconds(20);
+  static final long IDLE_MILLIS = 1_100;
   static final List<InetAddress> LOOPBACK = List.of(InetAddress.getLoopbackAddress());
 
   final FakeBreakerClient client = new FakeBreakerClient();
@@ -70,7 +72,7 @@ abstract class AdapterContract {
         new Scenario("compression", "unpacked", "success", (caller, pod) -> caller.get(pod.url("/gzip")).text()),
         new Scenario("errors", "status 500", "ignored http_500 success", (caller, pod) ->
             caller.get(pod.url("/status?404")).text() + caller.get(pod.url("/status?500")).text()
-                + caller.send("POST", pod.url("/"), out -> out.write('a'), cancel -> {}).text()),
+                + caller.post(pod.url("/"))),
         new Scenario("redirect", "ok", "success", (caller, pod) -> caller.get(pod.url("/redirect?/")).text()),
         new Scenario("redirect to an error", "status 500", "http_500", (caller, pod) ->
             caller.get(pod.url("/redirect?/status?500")).text()),
@@ -81,11 +83,6 @@ abstract class AdapterContract {
             caller.get(pod.url("/truncated")).text()),
         new Scenario("download", "second", "success", (caller, pod) -> readInParts(caller, pod, "text/plain")),
         new Scenario("event stream", "second", "success", (caller, pod) -> readInParts(caller, pod, "text/event-stream")),
-        new Scenario("unread body", "200", "success", (caller, pod) -> {
-          try (Reply reply = caller.get(pod.url("/"))) {
-            return String.valueOf(reply.status());
-          }
-        }),
         new Scenario("upload", "xxx", "success", (caller, pod) -> caller.send("POST", pod.url("/"),
             out -> out.write("x".repeat(20_000).getBytes(StandardCharsets.UTF_8)), cancel -> {}).text()),
         new Scenario("failed source", "disk failed", "", (caller, pod) -> caller.send("POST", pod.url("/void"), out -> {
@@ -110,7 +107,7 @@ abstract class AdapterContract {
   }
 
   private void compare(String route, Scenario scenario) throws Exception {
-    try (Pod pod = new Pod("127.0.0.1", 0, !route.equals("http")); Forwarder proxy = new Forwarder(List.of(pod), true)) {
+    try (Pod pod = new Pod("127.0.0.1", 0, !route.equals("http")); Forwarder proxy = new Forwarder(pod)) {
       List<Object> plain = null;
       for (Mode mode : Mode.values()) {
         pod.reset();
@@ -178,25 +175,28 @@ abstract class AdapterContract {
     assertEquals("success http_500", outcomes(pod.service()));
   }
 
-  @ParameterizedTest
-  @EnumSource
-  void onlyBalanceLeavesASickPodBehindOneAddress(Mode mode) throws Exception {
-    List<Pod> pods = pods();
-    String url = "http://shop.test:" + keep(new Forwarder(pods, false)).port();
-    Caller caller = caller(mode);
-    assertEquals(0, failures(caller, url, 3));
-    pods.get(0).isSick = true;
-    assertEquals(mode == Mode.BALANCED ? 1 : 20, failures(caller, url, 20));
-    assertEquals(mode == Mode.BALANCED ? 2 : 1, pods.stream().mapToInt(pod -> pod.connections.size()).sum());
-  }
-
   @Test
-  void balanceLeavesASickAddress() throws Exception {
-    List<Pod> pods = pods();
-    Caller caller = balanced(pods);
-    assertEquals(0, failures(caller, pods.get(0).url("/"), 3));
-    inUse(pods).isSick = true;
-    assertEquals(1, failures(caller, pods.get(0).url("/"), 20));
+  void deadIdleConnectionIsAFailureThatNoGuardCounts() throws Exception {
+    Pod pod = pod();
+    Pod other = pod();
+    Caller caller = caller(Mode.BALANCED);
+    caller.status(pod.url("/"));
+    caller.status(other.url("/"));
+    Thread.sleep(IDLE_MILLIS);
+    Service service = client.service(pod.service());
+    Throwable error = service.execute(() -> new Error(caller.post(pod.url("/drop"))), lost -> lost);
+    assertInstanceOf(IOException.class, error);
+    assertTrue(service.retries().allows(error));
+    assertEquals("success", outcomes(pod.service()));
+
+    List<String> tried = new ArrayList<>();
+    client.service(other.service()).repeatable().choose(List.of("a", "b"), instance -> {
+      tried.add(instance);
+      return caller.post(other.url("/drop-once"));
+    });
+    assertEquals(2, tried.size());
+    assertThrows(IOException.class, () -> caller.post(other.url("/drop")));
+    assertEquals("success success connect", outcomes(other.service()));
   }
 
   @Test
@@ -210,15 +210,6 @@ abstract class AdapterContract {
     assertTrue(left.requests.size() <= 4, left.requests.toString());
     pods.forEach(pod -> client.openBreaker(instance(pod)));
     assertEquals(0, failures(caller, left.url("/"), 3));
-  }
-
-  @Test
-  void balanceConnectsPastRefusingAddresses() throws Exception {
-    List<Pod> pods = pods();
-    Caller caller = balanced(pods);
-    pods.subList(0, 3).forEach(Pod::close);
-    assertEquals(0, failures(caller, pods.get(3).url("/"), 3));
-    assertEquals("success success success", outcomes(pods.get(3).service()));
   }
 
   @Test
@@ -244,7 +235,7 @@ abstract class AdapterContract {
       int failures = 0;
       for (int call = 0; call < 50; call++) {
         String url = origin + (call % 5 == 0 ? "/status?500" : "/");
-        failures += caller.send("POST", url, out -> out.write('a'), cancel -> {}).text().startsWith("500") ? 1 : 0;
+        failures += caller.post(url).startsWith("500") ? 1 : 0;
       }
       return failures;
     };

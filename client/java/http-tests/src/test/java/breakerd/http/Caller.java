@@ -42,6 +42,11 @@ interface Caller extends Closeable {
     return send("GET", url, null, cancel -> {});
   }
 
+  /** Sends a request that the client cannot retry. */
+  default String post(String url) throws IOException {
+    return send("POST", url, out -> out.write('a'), cancel -> {}).text();
+  }
+
   default int status(String url) throws IOException {
     return Integer.parseInt(get(url).text().substring(0, 3));
   }

@@ -13,19 +13,18 @@ import java.util.concurrent.CopyOnWriteArrayList;
 import java.util.concurrent.ExecutorService;
 import java.util.concurrent.Executors;
 
-/** Passes each connection to the next of its pods, as a virtual address does, or as a proxy does after {@code CONNECT}. */
+/** A proxy that passes each connection to its pod after {@code CONNECT}. */
 final class Forwarder implements AutoCloseable {
   final List<String> tunnels = new CopyOnWriteArrayList<>();
 
   private final ServerSocket listener = new ServerSocket(0, 100, InetAddress.getLoopbackAddress());
   private final ExecutorService threads = Executors.newCachedThreadPool();
 
-  Forwarder(List<Pod> pods, boolean isProxy) throws IOException {
+  Forwarder(Pod pod) throws IOException {
     threads.submit(() -> {
-      for (int turn = 0; true; turn++) {
+      while (true) {
         Socket caller = listener.accept();
-        InetSocketAddress target = pods.get(turn % pods.size()).address();
-        threads.submit(() -> forward(caller, target, isProxy));
+        threads.submit(() -> forward(caller, pod.address()));
       }
     });
   }
@@ -40,15 +39,13 @@ final class Forwarder implements AutoCloseable {
     threads.shutdownNow();
   }
 
-  private long forward(Socket caller, InetSocketAddress target, boolean isProxy) throws IOException {
+  private long forward(Socket caller, InetSocketAddress target) throws IOException {
     try (caller; Socket pod = new Socket(target.getAddress(), target.getPort())) {
       caller.setTcpNoDelay(true);
       pod.setTcpNoDelay(true);
-      if (isProxy) {
-        BufferedReader head = new BufferedReader(new InputStreamReader(caller.getInputStream(), StandardCharsets.UTF_8));
-        tunnels.add(head.lines().takeWhile(line -> !line.isEmpty()).toList().toString());
-        caller.getOutputStream().write("HTTP/1.1 200 OK\r\n\r\n".getBytes(StandardCharsets.UTF_8));
-      }
+      BufferedReader head = new BufferedReader(new InputStreamReader(caller.getInputStream(), StandardCharsets.UTF_8));
+      tunnels.add(head.lines().takeWhile(line -> !line.isEmpty()).toList().toString());
+      caller.getOutputStream().write("HTTP/1.1 200 OK\r\n\r\n".getBytes(StandardCharsets.UTF_8));
       threads.submit(() -> {
         try (pod) {
           return caller.getInputStream().transferTo(pod.getOutputStream());

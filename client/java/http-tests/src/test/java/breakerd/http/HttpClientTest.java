@@ -1,10 +1,12 @@
 package breakerd.http;
 
 import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertInstanceOf;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
+import breakerd.HttpCall;
 import breakerd.http.Caller.Mode;
 import breakerd.http.Caller.Reply;
 import breakerd.http.Caller.Settings;
@@ -35,11 +37,14 @@ import org.apache.hc.core5.http.io.EofSensorInputStream;
 import org.apache.hc.core5.http.io.entity.AbstractHttpEntity;
 import org.apache.hc.core5.util.TimeValue;
 import org.junit.jupiter.api.Test;
+import org.junit.jupiter.api.function.Executable;
 import org.junit.jupiter.params.ParameterizedTest;
 import org.junit.jupiter.params.provider.CsvSource;
+import org.junit.jupiter.params.provider.ValueSource;
 import org.springframework.http.client.ClientHttpRequestFactory;
 import org.springframework.http.client.HttpComponentsClientHttpRequestFactory;
 import org.springframework.web.client.HttpServerErrorException;
+import org.springframework.web.client.ResourceAccessException;
 import org.springframework.web.client.RestClient;
 
 class HttpClientTest extends AdapterContract {
@@ -69,6 +74,34 @@ class HttpClientTest extends AdapterContract {
     assertEquals("success http_500 success success success", outcomes(service));
     assertTrue(client.outcomes(service).get(1).classes().contains("HttpServerErrorException"));
     assertEquals(isNamed, client.outcomes(pods.get(0).service()).isEmpty());
+  }
+
+  @ParameterizedTest
+  @ValueSource(booleans = {true, false})
+  void springsGuardDoesNotCountAnExcusedCall(boolean isInterceptor) throws Exception {
+    Pod pod = pod();
+    CloseableHttpClient http = keep(build(new Settings(Mode.BALANCED, LOOPBACK, 0, PATIENT), HttpClientTest::withShortQueue));
+    ClientHttpRequestFactory factory = new HttpComponentsClientHttpRequestFactory(http);
+    BreakerInterceptor breaker = new BreakerInterceptor(client, request -> "shop");
+    RestClient rest = isInterceptor ? RestClient.builder().requestFactory(factory).requestInterceptor(breaker).build()
+        : RestClient.builder().requestFactory(breaker.around(factory)).build();
+    Executable dropped = () -> rest.post().uri(pod.url("/drop")).body("a").retrieve().body(String.class);
+    rest.get().uri(pod.url("/")).retrieve().body(String.class);
+    Thread.sleep(IDLE_MILLIS);
+    assertTrue(HttpCall.isExcused(assertThrows(ResourceAccessException.class, dropped)));
+    assertFalse(HttpCall.isExcused(assertThrows(ResourceAccessException.class, dropped)));
+    fillPool(new ApacheCaller(http), pod);
+    assertInstanceOf(ConnectionRequestTimeoutException.class, assertThrows(ResourceAccessException.class, dropped).getCause());
+    assertEquals("success connect", outcomes("shop"));
+  }
+
+  @Test
+  void timeoutBehindHangingCallsIsAPoolTimeout() throws Exception {
+    Pod pod = pod();
+    Caller caller = balanced(HttpClientTest::withShortQueue);
+    fillPool(caller, pod);
+    assertThrows(ConnectionRequestTimeoutException.class, () -> caller.get(pod.url("/")));
+    assertEquals("pool_timeout", outcomes(pod.service()));
   }
 
   @Test
@@ -106,18 +139,28 @@ class HttpClientTest extends AdapterContract {
   }
 
   @Test
-  void fullPoolIsAPoolTimeoutAndDownloadsCanBeAborted() throws Exception {
+  void timeoutBehindUnreadDownloadsDoesNotCountAndTheyCanBeAborted() throws Exception {
     Pod pod = pod();
-    Caller caller = balanced(builder -> builder.setDefaultRequestConfig(
-        RequestConfig.custom().setConnectionRequestTimeout(50, TimeUnit.MILLISECONDS).build()));
+    Caller caller = balanced(HttpClientTest::withShortQueue);
     String url = pod.url("/stream?text/plain");
     List<Reply> open = List.of(caller.get(url), caller.get(url), caller.get(url), caller.get(url));
     assertThrows(ConnectionRequestTimeoutException.class, () -> caller.get(url));
     for (Reply reply : open) {
       assertInstanceOf(EofSensorInputStream.class, reply.body()).abort();
     }
-    assertEquals("pool_timeout success success success success", outcomes(pod.service()));
+    assertEquals("success success success success", outcomes(pod.service()));
     assertEquals(200, caller.status(pod.url("/")));
+  }
+
+  private static HttpClientBuilder withShortQueue(HttpClientBuilder builder) {
+    return builder.setDefaultRequestConfig(RequestConfig.custom().setConnectionRequestTimeout(50, TimeUnit.MILLISECONDS).build());
+  }
+
+  private void fillPool(Caller caller, Pod pod) throws InterruptedException {
+    for (int call = 0; call < 4; call++) {
+      threads.submit(() -> caller.get(pod.url("/hang")));
+      pod.hanging.acquire();
+    }
   }
 
   private Caller balanced(UnaryOperator<HttpClientBuilder> customize) {

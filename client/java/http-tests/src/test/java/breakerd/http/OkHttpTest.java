@@ -151,7 +151,7 @@ class OkHttpTest extends AdapterContract {
     Pod second = pod();
     Caller caller = caller(Mode.BALANCED);
     caller.status(second.url("/status?500"));
-    caller.send("POST", first.url("/redirect?" + second.url("/")), out -> out.write('a'), cancel -> {}).text();
+    caller.post(first.url("/redirect?" + second.url("/")));
     caller.status(second.url("/"));
     assertEquals(List.of(1, 3, 2), List.of(first.requests.size(), second.requests.size(), second.connections.size()));
   }
@@ -171,6 +171,17 @@ class OkHttpTest extends AdapterContract {
     // Only some versions of the server record the request that it resets.
     assertEquals(List.of(0, 1, 0), positions.subList(0, 3));
     assertEquals(0, positions.get(positions.size() - 1));
+  }
+
+  @Test
+  void streamThatALiveServerResetsCountsAlsoAfterIdleness() throws Exception {
+    String origin = http2Server();
+    resets = true;
+    Caller caller = caller(Mode.GUARDED);
+    assertThrows(IOException.class, () -> caller.post(origin + "/"));
+    Thread.sleep(IDLE_MILLIS);
+    assertThrows(IOException.class, () -> caller.post(origin + "/"));
+    assertEquals("connect connect", outcomes(origin.replace("https://", "")));
   }
 
   @Test

@@ -100,6 +100,7 @@ final class Pod implements AutoCloseable {
       case "/redirect" -> send(with(exchange, "Location", query), 302, "moved");
       case "/cached" -> send(with(exchange, "Cache-Control", "max-age=600"), 200, "cached");
       case "/busy-once" -> send(with(exchange, "Retry-After", "0"), isFirst ? 503 : 200, "busy once");
+      case "/drop" -> throw new IOException("drops the connection");
       case "/drop-once" -> {
         if (isFirst) {
           throw new IOException("drops the connection");

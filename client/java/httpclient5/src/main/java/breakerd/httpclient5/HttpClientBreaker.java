@@ -78,7 +78,8 @@ public final class HttpClientBreaker {
     try {
       HttpCall call = new HttpCall(client, targetOf(request, scope), Entities.header(request, "Accept"),
           classifier(scope.originalRequest));
-      ClassicHttpResponse response = call.<ClassicHttpResponse, HttpException>send(() -> chain.proceed(request, scope));
+      ExecChain.Scope observed = ObservedRuntime.around(scope, call);
+      ClassicHttpResponse response = call.<ClassicHttpResponse, HttpException>send(() -> chain.proceed(request, observed));
       call.answer(response.getCode(), header -> Entities.header(response, header), Entities.hasBody(response))
           .ifPresent(watch -> Entities.observeDownload(response, watch));
       return response;

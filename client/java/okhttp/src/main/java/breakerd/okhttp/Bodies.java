@@ -4,6 +4,7 @@ import breakerd.BodyWatch;
 import breakerd.HttpCall;
 import breakerd.UploadWatch;
 import java.io.IOException;
+import java.util.concurrent.atomic.AtomicBoolean;
 import okhttp3.Interceptor.Chain;
 import okhttp3.MediaType;
 import okhttp3.Request;
@@ -36,6 +37,40 @@ final class Bodies {
       public void close() throws IOException {
         watch.noteClosed();
         super.close();
+      }
+    });
+  }
+
+  /** Runs an action once, when the body no longer needs its connection. That may be long before it is closed. */
+  static Response whenEnded(Response response, Runnable action) {
+    if (!hasBody(response)) {
+      action.run();
+      return response;
+    }
+    return withSource(response, new ForwardingSource(response.body().source()) {
+      private final AtomicBoolean hasEnded = new AtomicBoolean();
+      private long unread = response.body().contentLength();
+
+      @Override
+      public long read(Buffer sink, long count) throws IOException {
+        long read = super.read(sink, count);
+        unread -= Math.max(read, 0);
+        if (read == -1 || unread == 0) {
+          end();
+        }
+        return read;
+      }
+
+      @Override
+      public void close() throws IOException {
+        end();
+        super.close();
+      }
+
+      private void end() {
+        if (!hasEnded.getAndSet(true)) {
+          action.run();
+        }
       }
     });
   }

@@ -56,7 +56,7 @@ public final class OkHttpBreaker {
       guarded.dns(connections.around(http.dns())).networkInterceptors().add(0, connections);
     }
     guarded.networkInterceptors().add(0, this::request);
-    return guarded.addNetworkInterceptor(Bodies::upload).build();
+    return guarded.addNetworkInterceptor(Idleness::observe).addNetworkInterceptor(Bodies::upload).build();
   }
 
   private Response call(Chain chain, boolean hasCache) throws IOException {
@@ -80,6 +80,7 @@ public final class OkHttpBreaker {
   private Response send(Chain chain) throws IOException {
     Request request = chain.request();
     HttpCall call = new HttpCall(client, targetOf(request), request.header("Accept"), classifier(chain.call()));
+    call.awaitService();
     Response response = call.send(() -> connections == null ? chain.proceed(request) : connections.send(chain));
     if (response.networkResponse() == null && (response.cacheResponse() != null || request.cacheControl().onlyIfCached())) {
       call.cancel();
@@ -96,7 +97,9 @@ public final class OkHttpBreaker {
       return chain.proceed(chain.request());
     }
     call.enter(targetOf(chain.request()));
+    call.awaitService();
     Response response = chain.proceed(chain.request());
+    call.noteResponse();
     HttpUrl location = response.isRedirect() ? chain.request().url().resolve(response.header("Location", "")) : null;
     if (location != null) {
       call.expect(targetOf(chain.request().newBuilder().url(location).build()));

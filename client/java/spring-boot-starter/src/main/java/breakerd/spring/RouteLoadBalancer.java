@@ -1,5 +1,6 @@
 package breakerd.spring;
 
+import breakerd.HttpCall;
 import breakerd.Outcome;
 import breakerd.Outcome.Result;
 import breakerd.RejectedException;
@@ -106,7 +107,9 @@ final class RouteLoadBalancer
   }
 
   private static Outcome outcomeOf(CompletionContext<Object, ServiceInstance, Object> completion) {
-    if (completion.getThrowable() != null) {
+    if (HttpCall.isExcused(completion.getThrowable())) {
+      return Outcome.CANCELLED;
+    } else if (completion.getThrowable() != null) {
       // Otherwise an instance would regain its weight while the interceptor's breaker for its host is open.
       boolean isHostRejected = RejectedException.unwrap(completion.getThrowable()) instanceof RejectedException rejected
           && rejected.service().equals(BreakerInterceptor.hostName(completion.getLoadBalancerResponse().getServer().getUri()));
