@@ -60,14 +60,23 @@ func newPods(t *testing.T, protocol string) *pods {
 		t.Cleanup(func() { _ = server.Close() })
 	}
 	p.resolveTo(podA)
-	original := net.DefaultResolver
-	t.Cleanup(func() { net.DefaultResolver = original })
+	latestPods.Store(p)
+	return p
+}
+
+var latestPods atomic.Pointer[pods]
+
+// The resolver is set only once, because a dial may outlast its test.
+func init() {
 	net.DefaultResolver = &net.Resolver{PreferGo: true, Dial: func(context.Context, string, string) (net.Conn, error) {
+		p := latestPods.Load()
+		if p == nil {
+			return nil, net.ErrClosed
+		}
 		near, far := net.Pipe()
 		go p.answerQuery(far)
 		return near, nil
 	}}
-	return p
 }
 
 func (p *pods) listen(hosts ...string) (listeners []net.Listener) {
