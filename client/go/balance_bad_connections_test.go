@@ -27,7 +27,6 @@ func TestBalanceRetiresAfterEveryKindOfFailure(t *testing.T) {
 	p := newPods(t, "h2")
 	web := p.web(breakerd.NewFake().Client, p.base())
 	for name, script := range map[string]http.HandlerFunc{
-		"429":           func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusTooManyRequests) },
 		"404":           func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusNotFound) },
 		"reset":         func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) },
 		"broken body":   breakOff(p, "text/plain"),

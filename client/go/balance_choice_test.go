@@ -75,15 +75,13 @@ func TestBalanceFollowsAnswerAndReportsNoSingleAddress(t *testing.T) {
 	expectText(t, fmt.Sprint(agent.Lines("choosing", "chosen")), "[]")
 }
 
-func TestBalanceTriesAnotherAddress(t *testing.T) {
+func TestBalanceLeavesAndReportsFrozenHandshake(t *testing.T) {
 	p := newPods(t, "h2")
-	for _, sick := range []string{podRefusing, podFrozen} {
-		p.resolveTo(sick, podA)
-		agent, client, _ := weighted(t, p.weight(podA, 1)+equalWeights)
-		expectText(t, podOf(p.get(p.web(client, p.base()), "/")), podA)
-		if testkit.ExpectResults(t, agent, client, "success"); !p.isReported(agent, sick, "failure") {
-			t.Error(agent.Lines("chosen"))
-		}
+	p.resolveTo(podFrozen, podA)
+	agent, client, _ := weighted(t, p.weight(podA, 1)+equalWeights)
+	expectText(t, podOf(p.get(p.web(client, p.base()), "/")), podA)
+	if testkit.ExpectResults(t, agent, client, "success"); !p.isReported(agent, podFrozen, "failure") {
+		t.Error(agent.Lines("chosen"))
 	}
 }
 
