@@ -15,6 +15,7 @@ type upload struct {
 	io.ReadCloser
 	exchange *exchange
 	isClosed bool
+	hasPiece bool
 }
 
 // watchUpload leaves a small body in memory as it is, because net/http sends that in one packet with the headers.
@@ -45,6 +46,11 @@ func (u *upload) Read(buffer []byte) (int, error) {
 	u.record(false, nil)
 	n, err := u.ReadCloser.Read(buffer)
 	u.record(true, err)
+	// The first piece is read before anything is sent.
+	if n > 0 && u.hasPiece {
+		u.exchange.traffic.Hear(now())
+	}
+	u.hasPiece = u.hasPiece || n > 0
 	return n, err
 }
 
@@ -77,6 +83,7 @@ func (d *download) Read(buffer []byte) (int, error) {
 	d.turn(true)
 	n, err := d.ReadCloser.Read(buffer)
 	if n > 0 {
+		d.exchange.traffic.Hear(now())
 		d.exchange.stream.noteData()
 	}
 	if err != nil && err != io.EOF {

@@ -62,6 +62,7 @@ type agent interface {
 	events() *listeners
 	openRedirects() *redirects
 	balancing() *balancer
+	httpConnections() *connections
 	// spendRetry takes a retry from the service's budget, if its breaker allows retries, or else an earned one.
 	spendRetry(ctx context.Context, service *Service, failure Outcome) bool
 	// acquireSecond is like acquire, but neither waits nor counts a rejection.

@@ -1,15 +1,16 @@
 package breakerd
 
 import (
+	"cmp"
 	"context"
 	"net/http"
-	"net/http/httptrace"
 	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"example.com/breakerd/internal/base"
+	httpparts "example.com/breakerd/internal/http"
 )
 
 // exchange follows one HTTP request and its response, and reports the call.
@@ -20,12 +21,14 @@ type exchange struct {
 	outcome     *ended                  // Receives the call, unless it has a response. Nil unless it is repeatable.
 	cancel      context.CancelCauseFunc // Nil unless the policy has a timeout.
 	hasTimedOut atomic.Bool
+	traffic     *httpparts.Traffic
+	began       time.Duration
 
 	isResolving, isConnected atomic.Bool
-	isQueued                 atomic.Bool  // Whether the request waits for one of MaxConnsPerHost.
 	stream                   *streamWatch // Set before the body is returned.
 
-	mutex                  sync.Mutex
+	mutex sync.Mutex
+	place
 	pace                   pace // Of the upload, and then of the download.
 	uploadPauses           time.Duration
 	sourceErr              error
@@ -41,7 +44,8 @@ type exchange struct {
 
 // send makes the call.
 func (e *exchange) send(ctx context.Context, base http.RoundTripper) (response *http.Response, err error) {
-	e.pace = pace{isWaiting: true, since: now()}
+	e.traffic, e.began = e.permit.httpTraffic(), now()
+	e.pace = pace{isWaiting: true, since: e.began}
 	transport, _ := base.(*http.Transport)
 	ctx = e.trace(ctx, transport != nil && transport.MaxConnsPerHost > 0)
 	if e.balanced != nil {
@@ -56,8 +60,9 @@ func (e *exchange) send(ctx context.Context, base http.RoundTripper) (response *
 		})
 	}
 	if isStreamType(e.request.Header.Get("Accept")) {
-		e.permit.expectStream("")
+		e.isQuiet = e.permit.expectStream("")
 	}
+	e.locked(e.recount)
 	sent := e.request.WithContext(ctx)
 	e.watchUpload(sent)
 	defer func() {
@@ -78,23 +83,6 @@ func (e *exchange) send(ctx context.Context, base http.RoundTripper) (response *
 		e.locked(func() { e.receive(response) })
 	}
 	return response, nil
-}
-
-// trace notes what net/http's errors do not show, such as whether the request waits for a name lookup.
-func (e *exchange) trace(ctx context.Context, hasQueue bool) context.Context {
-	return httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{
-		GetConn:      func(string) { e.isQueued.Store(hasQueue) },
-		ConnectStart: func(_, _ string) { e.isQueued.Store(false) },
-		DNSStart:     func(httptrace.DNSStartInfo) { e.isResolving.Store(true) },
-		DNSDone:      func(lookup httptrace.DNSDoneInfo) { e.isResolving.Store(lookup.Err != nil) },
-		GotConn:      func(httptrace.GotConnInfo) { e.isConnected.Store(true) },
-		// net/http closes the connection of an invalid request, and may return that error instead.
-		WroteRequest: func(wrote httptrace.WroteRequestInfo) {
-			if wrote.Err != nil && invalidRequest.MatchString(wrote.Err.Error()) {
-				e.locked(func() { e.sourceErr = wrote.Err })
-			}
-		},
-	})
 }
 
 // fail reports an error of the transport, and returns the error for the caller.
@@ -127,14 +115,18 @@ func (e *exchange) fail(err error, kind string) error {
 		e.permit.blameCaller(err, e.closedAs)
 	case result == Timeout && e.isResolving.Load() && !e.isConnected.Load() && !e.hasResponded:
 		e.end(ownFault)
-	case result == Timeout && e.isQueued.Load() && !e.isConnected.Load():
-		e.end(outcomeOfCode(poolTimeout))
+	case result != "" && e.queuedSince != 0:
+		if e.endInQueue(result); result == Abandoned {
+			e.permit.blameCaller(err, Abandoned)
+		}
 	case result != "":
 		if !e.interrupt(result) && result != Timeout {
 			e.permit.blameCaller(err, Cancelled)
 		} else if result == Abandoned {
 			e.permit.blameCaller(err, Abandoned)
 		}
+	case e.idleConnection.MayBeDead() && isDisconnection(outcome, err):
+		e.endUncounted(lostConnection)
 	default:
 		if outcome.Result == Failure {
 			outcome.Kind = kind
@@ -147,6 +139,11 @@ func (e *exchange) fail(err error, kind string) error {
 
 // release frees the context of the policy's timeout, and the connection.
 func (e *exchange) release() {
+	e.locked(e.releaseLocked)
+}
+
+func (e *exchange) releaseLocked() {
+	e.leavePlace()
 	e.balanced.release()
 	if e.cancel != nil {
 		e.timeout.Stop()
@@ -163,6 +160,11 @@ func (e *exchange) locked(change func()) {
 
 func (e *exchange) receive(response *http.Response) {
 	e.hasResponded, e.uploadPauses, e.pace = true, e.pace.callersTime(), pace{since: now()}
+	e.traffic.Hear(e.pace.since)
+	e.isQuiet = false
+	e.leaveQueue()
+	e.noteFirstByte()
+	e.recount()
 	base.SetTimer(e.timeout, false, 0)
 	outcome := OutcomeOfStatus(response.StatusCode, response.Header)
 	e.permit.attempt.Load().noteAnswer(outcome, response.Header)
@@ -174,7 +176,7 @@ func (e *exchange) receive(response *http.Response) {
 	// The body of an upgrade is also a writer, and no longer depends on the context.
 	isComplete := response.StatusCode == http.StatusSwitchingProtocols || response.Body == nil || response.Body == http.NoBody
 	if isComplete {
-		e.release()
+		e.releaseLocked()
 	} else {
 		response.Body = &download{ReadCloser: response.Body, exchange: e, isStream: isStream}
 	}
@@ -203,6 +205,7 @@ func (e *exchange) receive(response *http.Response) {
 func (e *exchange) turn(isWaiting bool) {
 	isWaiting = isWaiting && interruption(e.request.Context()) == "" && !e.hasTimedOut.Load()
 	e.pace.turn(isWaiting)
+	e.recount()
 	if !e.hasEnded {
 		e.permit.setWaiting(isWaiting)
 		base.SetTimer(e.idle, !isWaiting, streamWait)
@@ -224,27 +227,47 @@ func (e *exchange) interrupt(result Result) bool {
 	return counts
 }
 
-// end reports the call, with a latency that leaves out the caller's time.
+// end reports the call, with a latency that leaves out the caller's time and the queue.
 func (e *exchange) end(outcome Outcome) {
-	if e.hasEnded {
-		return
+	if !e.hasEnded {
+		e.report(e.measure(outcome))
 	}
+}
+
+// endUncounted ends a call that says nothing about the service.
+func (e *exchange) endUncounted(outcome Outcome) {
+	if !e.hasEnded {
+		e.report(ended{Outcome: outcome, countsAs: Cancelled})
+	}
+}
+
+// measure leaves it to the agent to judge a timeout whose time the queue has mostly used.
+func (e *exchange) measure(outcome Outcome) ended {
+	callersTime, queueTime := e.uploadPauses+e.pace.callersTime(), time.Duration(e.permit.queueTime.Load())
+	call := e.permit.soFar(outcome, callersTime)
+	call.status = e.status
+	if outcome.Result == Timeout && outcome.Kind != poolTimeout && queueTime > 0 {
+		if took := cmp.Or(call.took, max(now()-e.began-callersTime-queueTime, 1)); took < queueTime {
+			call.took, call.countsAs = took, Abandoned
+		}
+	}
+	return call
+}
+
+func (e *exchange) report(call ended) {
 	e.hasEnded = true
+	e.recount()
 	base.SetTimer(e.idle, false, 0)
 	if e.unwatch != nil {
 		e.unwatch()
 	}
-	call := e.permit.soFar(outcome, e.uploadPauses+e.pace.callersTime())
-	call.status = e.status
 	if e.outcome != nil && !e.hasResponded {
 		*e.outcome = call
 	}
 	e.balanced.end(call)
-	if e.redirect != nil && outcome.Result == Success {
+	if e.redirect != nil && call.Result == Success {
 		e.permit.service.agent.openRedirects().hold(e.redirect, e.permit, call)
 	} else {
 		e.permit.end(call)
 	}
 }
-
-// setTimer starts or stops a timer, if there is one.

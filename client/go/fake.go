@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"example.com/breakerd/internal/base"
+	httpparts "example.com/breakerd/internal/http"
 )
 
 // Fake is a test double: a client without an agent, whose breakers the test controls. Every change applies to the very
@@ -77,6 +78,7 @@ type fakeAgent struct {
 	warnings
 	redirects
 	balancer
+	connections
 	listeners listeners
 	mutex     sync.Mutex
 	breakers  map[string]*fakeBreaker
@@ -92,6 +94,7 @@ type fakeBreaker struct {
 	budget                          retryBudget
 	fallback                        fallbackStore
 	instances                       instanceTable
+	traffic                         httpparts.Traffic
 }
 
 func (a *fakeAgent) with(service string, use func(*fakeBreaker)) {
@@ -229,6 +232,8 @@ func (b *fakeBreaker) requestWeights(time.Duration, int) bool {
 
 func (*fakeBreaker) awaitWeights(context.Context, int) {}
 func (*fakeBreaker) sendReports(bool)                  {}
+
+func (b *fakeBreaker) httpTraffic() *httpparts.Traffic { return &b.traffic }
 
 func (b *fakeBreaker) isCurrent(g *grant) bool {
 	b.agent.mutex.Lock()

@@ -28,6 +28,7 @@ type link struct {
 	warnings
 	redirects
 	balancer
+	connections
 	options     Options
 	due, urgent chan struct{} // They wake the writer: after the batch interval, or at once.
 	stop        context.CancelFunc

@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	httpparts "example.com/breakerd/internal/http"
 	"example.com/breakerd/internal/scope"
 )
 
@@ -25,6 +26,7 @@ type permitState struct {
 	honour    honour
 	terms     *terms
 	began     time.Duration
+	queueTime atomic.Int64 // Its finished waits for a connection of an HTTP client.
 	borrows   bool
 	isLate    bool // The context had ended before the call, which therefore says nothing about the service.
 
@@ -73,6 +75,7 @@ type ledger interface {
 	report(terms *terms, call ended) ended
 	isCurrent(g *grant) bool
 	streamStrikes() *strikes
+	httpTraffic() *httpparts.Traffic
 }
 
 // ended is a finished call.
@@ -82,6 +85,8 @@ type ended struct {
 	classes  string        // Further names of its error, separated by commas.
 	status   string        // The kind of an ignored HTTP or gRPC status.
 	isChosen bool          // By the application, with WithOutcome.
+	// Empty, or the result that is reported instead. Fallbacks, retries and enclosing guards still see the outcome.
+	countsAs Result
 }
 
 // since returns the call with its duration, if it is timed.
@@ -209,7 +214,7 @@ func (p *permitState) end(call ended) {
 		call = ended{Outcome: Outcome{Result: Cancelled}}
 	}
 	p.mutex.Lock()
-	p.noteHang(call.Result)
+	p.noteHang(call)
 	if !p.hasEnded && call.Result != Success && !hasLost {
 		p.observer.note(p.service.name, call.Outcome)
 		p.attempt.Load().noteAnswer(call.Outcome, nil)
@@ -343,8 +348,11 @@ func (g *grant) settle(call *ended) {
 	g.worker.end(g.ledger.report(reported, counted))
 }
 
-// excuse turns a timeout into an abandoned call if a wait has used part of its time.
+// excuse returns the call as it counts. A timeout is an abandoned call if a wait has used part of its time.
 func (g *grant) excuse(call ended) ended {
+	if call.countsAs != "" {
+		return ended{Outcome: Outcome{Result: call.countsAs}, took: call.took}
+	}
 	if call.Result == Timeout && g.shortDeadline != 0 && now() >= g.shortDeadline {
 		return ended{Outcome: Outcome{Result: Abandoned}, took: call.took}
 	}

@@ -17,7 +17,8 @@ type provisional struct {
 	mayBeQuiet bool // A stream whose silence is no sign of a hang.
 }
 
-func (p *permitState) expectStream(method string) {
+// expectStream returns whether the call rests until it has a response.
+func (p *permitState) expectStream(method string) bool {
 	p.mutex.Lock()
 	t := p.grant.tally()
 	p.mutex.Unlock()
@@ -26,6 +27,7 @@ func (p *permitState) expectStream(method string) {
 		p.nearestChoice().rest(true)
 	}
 	p.watch(&provisional{p.soFar(Outcome{Result: Cancelled}, 0), now(), method, mayBeQuiet})
+	return mayBeQuiet
 }
 
 func (p *permitState) responded() {
@@ -52,7 +54,7 @@ func (p *permitState) established() {
 // noteResponse records how long an expected stream took to respond. The caller holds the mutex.
 func (p *permitState) noteResponse() {
 	if t := p.grant.tally(); t != nil && !p.hasEnded && p.provisional != nil && p.provisional.Result == Cancelled {
-		t.streams.Record(p.provisional.method, now()-p.provisional.since)
+		t.streams.Record(p.provisional.method, now()-p.provisional.since-time.Duration(p.queueTime.Load()))
 	}
 }
 
@@ -100,12 +102,12 @@ func (p *permitState) setWaiting(isWaiting bool) {
 	}
 }
 
-// soFar returns the call without the caller's time. It limits the latency of a success, which the agent would count as a
-// timeout beyond the policy's.
+// soFar returns the call without the caller's time and the queue. It limits the latency of a success, which the agent would
+// count as a timeout beyond the policy's.
 func (p *permitState) soFar(outcome Outcome, callersTime time.Duration) ended {
 	call := ended{Outcome: outcome}
 	if p.began != 0 {
-		call = call.since(p.began + callersTime)
+		call = call.since(p.began + callersTime + time.Duration(p.queueTime.Load()))
 	}
 	if p.terms.timeout > 0 && outcome.Result == Success {
 		call.took = min(call.took, p.terms.timeout)
@@ -114,8 +116,8 @@ func (p *permitState) soFar(outcome Outcome, callersTime time.Duration) ended {
 }
 
 // noteHang remembers if the provisional outcome would have hidden a hanging service. The caller holds the mutex.
-func (p *permitState) noteHang(result Result) {
-	if p.provisional == nil || p.hasEnded || result != Timeout && result != Abandoned {
+func (p *permitState) noteHang(call ended) {
+	if p.provisional == nil || p.hasEnded || call.countsAs == Cancelled || call.Result != Timeout && call.Result != Abandoned {
 		return
 	}
 	if t := p.grant.tally(); t != nil && now()-p.provisional.since >= streamWait {

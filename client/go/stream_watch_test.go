@@ -64,16 +64,3 @@ func TestStreamsCountByTheirEndAfterTwoStrikes(t *testing.T) {
 		})
 	}
 }
-
-func TestWaitForConnectionIsPoolTimeout(t *testing.T) {
-	url, fake := serveStreams(t), breakerd.NewFake()
-	web := &http.Client{Transport: &breakerd.Transport{
-		Client: fake.Client, Base: &http.Transport{MaxConnsPerHost: 1}, Name: func(*http.Request) string { return "chat" },
-	}}
-	held := testkit.Must(web.Get(url))
-	defer func() { _ = held.Body.Close() }()
-	web.Timeout = 500 * time.Millisecond
-	if _, err := web.Get(url); err == nil || fake.Outcomes("chat")[1].Kind != "pool_timeout" {
-		t.Error(err, fake.Outcomes("chat"))
-	}
-}

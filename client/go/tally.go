@@ -9,6 +9,7 @@ import (
 	"time"
 
 	callparts "example.com/breakerd/internal/call"
+	httpparts "example.com/breakerd/internal/http"
 )
 
 const (
@@ -42,6 +43,7 @@ type tally struct {
 	// Until when calls that a drill has delayed may hold workers.
 	drilledUntil atomic.Int64
 	streams      callparts.StreamHistory
+	traffic      httpparts.Traffic
 	strikes
 	status   status
 	fallback fallbackStore
@@ -265,6 +267,8 @@ func (t *tally) addInFlight(calls int64) {
 	t.update(func() { t.inFlight += calls })
 }
 
+func (t *tally) httpTraffic() *httpparts.Traffic { return &t.traffic }
+
 // confirmInFlight repeats the count of calls in flight. They age only while the agent knows that this process runs.
 func (t *tally) confirmInFlight() {
 	t.mutex.Lock()
@@ -302,7 +306,8 @@ func (t *tally) drain(batch []byte) ([]byte, int64) {
 	if t.fallback.isUsed() {
 		usesPolicy = 1
 	}
-	batch = fmt.Appendf(batch, "used\t%s\t%d\t%d\t%d\t%d\t%d\t%d\t%d\t%d\n", t.name, allowed, t.rejected, max(t.inFlight, 0),
+	inFlight := max(t.inFlight-t.traffic.NotInFlight(now()), 0)
+	batch = fmt.Appendf(batch, "used\t%s\t%d\t%d\t%d\t%d\t%d\t%d\t%d\t%d\n", t.name, allowed, t.rejected, inFlight,
 		t.fallbacks, t.answered, usesPolicy, t.policyFallbacks, t.policyAnswered)
 	t.policyFallbacks, t.policyAnswered = 0, 0
 	batch = t.instances.drain(batch)

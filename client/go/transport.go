@@ -26,7 +26,11 @@ import (
 // So is one that is not followed within 50 ms of its body's end. During a recovery, the next call waits for that.
 //
 // A timeout during the name lookup is a failure of this host. Under [Do] alone and in gRPC, it is the service's
-// timeout. A timeout in the queue of [http.Transport.MaxConnsPerHost] has the kind "pool_timeout".
+// timeout.
+//
+// A reset or close before the response is not counted if the connection was idle for a second. Nor is the wait for one of
+// [http.Transport.MaxConnsPerHost] of Base, unless the service is silent: a timeout there then has the kind "pool_timeout".
+// A call that times out after a longer time in that queue than with the service is abandoned. Fallbacks and retries still apply.
 type Transport struct {
 	// Client decides the calls. It is required. To let requests wait, pass the result of [Client.WithWait].
 	Client *Client
