@@ -18,4 +18,5 @@ pub(crate) mod retry;
 pub(crate) mod service;
 mod slot;
 mod state;
+mod uncounted;
 mod workers;

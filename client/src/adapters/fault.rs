@@ -115,6 +115,16 @@ fn is_connection_error(error: &(dyn Error + 'static)) -> bool {
         || is_own_fault(error)
 }
 
+/// Returns whether the peer has ended a whole connection. The reset of one HTTP/2 stream is an answer.
+#[cfg(feature = "reqwest")]
+pub(super) fn is_reset_or_close(error: &(dyn Error + 'static)) -> bool {
+    use io::ErrorKind::{BrokenPipe, ConnectionAborted, ConnectionReset, UnexpectedEof};
+    has_cause(error, &|cause| match cause.downcast_ref::<io::Error>() {
+        Some(error) => matches!(error.kind(), BrokenPipe | ConnectionAborted | ConnectionReset | UnexpectedEof),
+        None => begins_with(cause, &CLOSED),
+    })
+}
+
 /// A status that tonic has derived from another error has that as its source.
 #[cfg(feature = "tower")]
 fn grpc_reply(cause: &(dyn Error + 'static)) -> Option<CallReport> {
@@ -175,7 +185,7 @@ fn has_cause(error: &(dyn Error + 'static), holds: &dyn Fn(&(dyn Error + 'static
     causes(error).any(holds)
 }
 
-fn causes<'e>(error: &'e (dyn Error + 'static)) -> impl Iterator<Item = &'e (dyn Error + 'static)> {
+pub(super) fn causes<'e>(error: &'e (dyn Error + 'static)) -> impl Iterator<Item = &'e (dyn Error + 'static)> {
     let causes = std::iter::successors(Some(error), |&cause| {
         // `io::Error::source` skips the wrapped error, so unwrap it explicitly.
         let inner = cause.downcast_ref::<io::Error>().and_then(io::Error::get_ref);
@@ -212,6 +222,10 @@ const UPLOAD_FAILED: [&str; 3] =
 
 /// The messages of hyper and reqwest for an invalid request, and for a redirect that the caller's policy forbids.
 const NOT_SENT: [&str; 4] = ["client error (User", "invalid URL, ", "builder error", "error following redirect"];
+
+/// The messages of hyper for a connection that has closed under a request.
+#[cfg(feature = "reqwest")]
+const CLOSED: [&str; 2] = ["connection closed", "channel closed"];
 
 /// The message of h2 for a request that was sent while a healthy server retired the connection, and its kind.
 const GOAWAY_RECEIVED: &str = "connection error received: not a result of an error";

@@ -16,16 +16,19 @@
 use std::borrow::Cow;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use http::Extensions;
+use http_body::Body as _;
 use reqwest::{Body, Request, Response, ResponseBuilderExt};
 use reqwest_middleware::{Error, Middleware, Next, Result};
+use tokio::time::Instant;
 
 use super::body::{self, GuardedBody, NextFrame};
 use super::classify::{KeyOf, host_of, http_answer};
 use super::fault;
+use super::pooled_connection::{self, BusyConnection};
 use super::upload::Upload;
 use super::watch::ExpectedStream;
 use crate::call::permit::HeldPermit;
@@ -40,6 +43,9 @@ use crate::wire::{CallReport, Outcome};
 ///
 /// reqwest's own errors cannot be created from outside, so `is_connect()` does not apply to a rejection, and
 /// reqwest-retry does not retry it. reqwest follows redirects below the middleware, so they count for the first host.
+///
+/// A reset or close before the response does not count if the connection had been idle for a second since an earlier
+/// response. The caller still gets the error.
 #[derive(Clone)]
 pub struct BreakerMiddleware {
     client: Client,
@@ -82,18 +88,18 @@ impl Middleware for BreakerMiddleware {
         let headers = request.headers();
         let stream = body::accepts_stream(headers).then(|| body::stream_key(headers, request.url().path()));
         let (held, stream) = ExpectedStream::begin(held, stream);
-        let own = held.call_timeout();
+        let (own, began) = (held.call_timeout(), Instant::now());
         let ran = run_within(held, None, own, async { next.run(request, extensions).await }).await;
         let (held, ended) = ran.map_err(|limit| ours(CallError::Timeout(limit)))?;
-        let report = classify(&ended);
+        let report = classify(&ended, began);
         if let Some(stream) = stream {
             stream.end(report.outcome);
         }
         match ended {
-            Ok(answer) if report.outcome == Outcome::Success => Ok(guard(answer, report, held)),
-            ended => {
+            Ok(answer) => Ok(guard(answer, report, held)),
+            Err(error) => {
                 held.report(report);
-                ended
+                Err(error)
             }
         }
     }
@@ -107,7 +113,7 @@ fn follow_upload(request: &mut Request, held: HeldPermit) -> HeldPermit {
     upload.follow(held)
 }
 
-/// Wraps the response so that the call is reported when its body ends.
+/// Wraps the response to see the end of its body, which frees the connection and ends a successful call.
 fn guard(answer: Response, report: CallReport, held: HeldPermit) -> Response {
     // The round trip through `http::Response` loses the URL unless it is stored as an extension.
     let address = http::Response::builder().url(answer.url().clone()).body(()).map(|empty| empty.into_parts().0);
@@ -115,43 +121,56 @@ fn guard(answer: Response, report: CallReport, held: HeldPermit) -> Response {
     if let Ok(address) = address {
         answer.extensions_mut().extend(address.extensions);
     }
-    answer.map(|body| Body::wrap(ResponseBody(body))).into()
+    let connection = BusyConnection::of(&answer).filter(|_| !answer.body().is_end_stream());
+    answer.map(|body| Body::wrap(ResponseBody { body, connection })).into()
 }
 
 /// Counts reqwest's own timeout as a timeout, not as a truncated body.
-struct ResponseBody(GuardedBody<Body>);
+struct ResponseBody {
+    body: GuardedBody<Body>,
+    /// `None` once the body has ended.
+    connection: Option<BusyConnection>,
+}
 
 impl http_body::Body for ResponseBody {
     type Data = <Body as http_body::Body>::Data;
     type Error = reqwest::Error;
 
     fn poll_frame(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<NextFrame<Body>> {
-        Pin::new(&mut self.0).poll_classified(context, reqwest::Error::is_timeout)
+        let frame = ready!(Pin::new(&mut self.body).poll_classified(context, reqwest::Error::is_timeout));
+        if !matches!(frame, Some(Ok(_))) || self.is_end_stream() {
+            self.connection = None;
+        }
+        Poll::Ready(frame)
     }
 
     fn is_end_stream(&self) -> bool {
-        self.0.is_end_stream()
+        self.body.is_end_stream()
     }
 
     fn size_hint(&self) -> http_body::SizeHint {
-        self.0.size_hint()
+        self.body.size_hint()
     }
 }
 
 /// The inner error type of this middleware's [`CallError`], which is only ever a rejection or a timeout.
 pub type Never = std::convert::Infallible;
 
-fn classify(ended: &Result<Response>) -> CallReport {
+fn classify(ended: &Result<Response>, began: Instant) -> CallReport {
     match ended {
         Ok(answer) => http_answer(answer.status(), answer.headers()),
-        Err(Error::Reqwest(error)) => {
-            CallReport::of_error(error, if error.is_connect() { "connect" } else { "request" })
-        }
+        Err(Error::Reqwest(error)) => of_error(error, if error.is_connect() { "connect" } else { "request" }, began),
         // A retry middleware wraps the request's last error.
         Err(Error::Middleware(error)) if fault::is_of_a_request(error.as_ref()) => {
-            CallReport::of_error(error.as_ref(), "connect")
+            of_error(error.as_ref(), "connect", began)
         }
         // Any other error of a middleware says nothing about the service.
         Err(Error::Middleware(_)) => CallReport::of(Outcome::Ignored),
     }
+}
+
+fn of_error(error: &(dyn std::error::Error + 'static), kind: &str, began: Instant) -> CallReport {
+    let report = CallReport::of_error(error, kind);
+    let was_idle = report.outcome == Outcome::Failure && pooled_connection::record_error(error, began);
+    if was_idle { CallReport::uncounted() } else { report }
 }

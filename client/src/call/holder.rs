@@ -26,6 +26,7 @@ struct EndedGuard {
     task: Option<task::Id>,
     service: Lineage,
     outcome: Outcome,
+    is_uncounted: bool,
 }
 
 thread_local! {
@@ -45,7 +46,8 @@ pub(crate) fn guard_ended(entry: &ServiceEntry, call: &CallReport) {
         _ => true,
     };
     if may_count {
-        ENDED.set(Some(EndedGuard { task: task::try_id(), service: entry.lineage(), outcome: call.outcome }));
+        let (outcome, is_uncounted) = (call.outcome, call.is_uncounted());
+        ENDED.set(Some(EndedGuard { task: task::try_id(), service: entry.lineage(), outcome, is_uncounted }));
         IS_CURRENT.set(true);
     }
 }
@@ -68,6 +70,11 @@ pub(crate) fn is_reported(entry: &ServiceEntry, outcome: Outcome) -> bool {
         let is_same_call = guard.task == task::try_id() && entry.lineage().contains(guard.service);
         is_same_call && (outcome == guard.outcome || !matches!(guard.outcome, Outcome::Success | Outcome::Ignored))
     })
+}
+
+/// Returns whether the last guard on this thread ended with a failure that does not count.
+pub(crate) fn was_uncounted() -> bool {
+    ENDED.get().is_some_and(|guard| guard.is_uncounted)
 }
 
 /// A task, or a thread outside any task.

@@ -498,7 +498,9 @@ impl<'s> Permit<'s> {
     /// permit. So does a call that a guard inside this permit has just reported.
     pub fn report(self, call: CallReport) {
         let is_registered = self.parts().1.is_err_and(|asked| asked.registration.is_some());
-        let is_repeated = holder::is_reported(self.entry(), call.outcome) && !is_registered;
+        // A guard that runs on a registered permit leaves the report to its holder.
+        let is_repeated =
+            holder::is_reported(self.entry(), call.outcome) && (!is_registered || holder::was_uncounted());
         self.deliver(if is_repeated { CallReport::of(Outcome::Cancelled) } else { call });
     }
 
@@ -623,7 +625,7 @@ impl BoxedPermit {
     fn end(&mut self, reported: Option<CallReport>) {
         self.set_resting(false);
         match std::mem::replace(&mut self.grant, GrantSource::Ended) {
-            GrantSource::Passed(pass) => match reported {
+            GrantSource::Passed(pass) => match reported.map(CallReport::counted) {
                 Some(call) => {
                     self.set_outcome(&call);
                     pass.report(&self.entry, call);
@@ -637,6 +639,7 @@ impl BoxedPermit {
             },
             GrantSource::Asked(asked) => {
                 let call = reported.unwrap_or_else(|| asked.left(&self.entry));
+                let call = if matches!(asked.recipient, Recipient::Guard(_)) { call } else { call.counted() };
                 self.set_outcome(&call);
                 match asked.recipient {
                     Recipient::Agent(Ticket { id, connection }) => {

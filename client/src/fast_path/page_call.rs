@@ -46,7 +46,7 @@ impl<E: Borrow<Arc<ServiceEntry>>> PageCall<E> {
 
     /// Ends the call with this outcome.
     pub(crate) fn report(mut self, call: CallReport) {
-        self.pass.report(self.entry(), call);
+        self.pass.report(self.entry(), call.counted());
         self.pass.began = Began::OVER;
     }
 }

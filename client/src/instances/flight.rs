@@ -86,6 +86,7 @@ impl Drop for ChosenCall {
 impl Flight {
     /// Each failure of an inner guard counts, as it does for the service.
     pub(crate) fn record(&self, call: &CallReport) {
+        let call = if call.is_uncounted() { &CallReport::of(Outcome::Cancelled) } else { call };
         let (now, is_first) = (Instant::now(), !self.has_ended.swap(true, Ordering::Relaxed));
         self.balancer.update(|table| table.record(now, &self.picked, call, is_first));
         let has_retry_after = call.kind.as_deref().is_some_and(|kind| split_retry_after(kind).1.is_some());

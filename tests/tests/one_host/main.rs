@@ -18,6 +18,7 @@ mod earned_retries;
 mod errors;
 mod http;
 mod http_limits;
+mod idle_connections;
 mod latency;
 mod layered;
 mod library;
