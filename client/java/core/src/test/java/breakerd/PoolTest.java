@@ -63,6 +63,13 @@ class PoolTest {
   }
 
   @Test
+  void callsInAnHttpClientsQueueKeepTheirWorkers() {
+    hold(6, 0);
+    held.forEach(permit -> permit.setStage(Grant.QUEUED));
+    assertEquals("pool_full", assertThrows(RejectedException.class, pay::acquire).code());
+  }
+
+  @Test
   void namesShareTheirServiceAndWaitInOrder() {
     Service instance = client.service("pay/a");
     held.add(instance.acquire());

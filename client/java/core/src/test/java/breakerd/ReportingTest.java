@@ -96,6 +96,24 @@ class ReportingTest {
   }
 
   @Test
+  void deadConnectionIsNeitherFailureNorSuccessForTheLocalBreaker() {
+    Tallies alone = new Tallies(new LocalBreaker(2, Duration.ofHours(1)), PoolSize.UNKNOWN);
+    alone.problem = "no agent";
+    Tally local = alone.named("pay");
+    Agent fake = new FakeBreakerClient().agent;
+    Service service = new Service((Agent) Proxy.newProxyInstance(Agent.class.getClassLoader(), new Class<?>[] {Agent.class},
+        (self, method, values) -> method.getName().equals("acquire") ? local.allowUndecided(true, false, null)
+            : method.invoke(fake, values)), "pay", 0);
+    Outcome reset = Outcome.of(Result.FAILURE, "connect");
+    service.acquire().report(reset);
+    Permit excused = service.acquire();
+    excused.noteDeadConnection();
+    excused.report(reset);
+    service.acquire().report(reset);
+    assertThrows(RejectedException.class, service::acquire);
+  }
+
+  @Test
   void untimedSuccessesKeepTheirOrderAndTicket() {
     for (String ticket : List.of("d1", "d2")) {
       tally.follow(new Line("decision", "pay", ticket).decision());
