@@ -27,10 +27,12 @@ export interface AgentOptions extends WaitOptions {
   readonly balance?: boolean | undefined;
 }
 
-type Pool = Agent & { addRequest(request: ClientRequest, options: ClientRequestArgs): void };
+type Pool = Agent & { addRequest: (request: ClientRequest, options: ClientRequestArgs) => void };
 
 /** An agent may pass a request on to another guarded one. */
 const guarded = new WeakSet<ClientRequest>();
+/** What each of our `addRequest` has wrapped. Guarding an agent again replaces its guard, so that they do not pile up. */
+const guards = new WeakMap<object, { readonly add: Pool["addRequest"]; readonly sockets: AgentSockets | undefined }>();
 
 /**
  * Makes an `http.Agent` or `https.Agent` guard each of its requests, and returns it. Outcomes, streams and the policy's
@@ -39,17 +41,19 @@ const guarded = new WeakSet<ClientRequest>();
  * A rejected request fails like a refused connection, with the code `ECONNREFUSED`. `rejectionOf` finds the rejection in
  * that error, and in the errors that wrap it.
  *
- * A request gets its permit before it queues for one of `maxSockets`. The policy's timeout in that queue is a
- * `pool_timeout`.
+ * A request gets its permit before it queues for one of `maxSockets`. That wait is not latency, and the request
+ * counts as hanging only while the service's other calls get no answer.
  */
 export function guardAgent<A extends Agent>(client: Client, agent: A, options: AgentOptions = {}): A {
   if (!hasMethod(client, "service")) throw new TypeError("guardAgent needs a Client as its first argument");
   if (!hasMethod(agent, "addRequest")) throw new TypeError("guardAgent needs an http.Agent as its second argument");
   const waitMs = checkedWait(options.waitMs);
   const nameOf = serviceNamer(client.agent.log, options);
-  const sockets = options.balance ? new AgentSockets(client.agent, agent) : undefined;
   const pool = agent as Agent as Pool;
-  const add = pool.addRequest.bind(pool);
+  const earlier = guards.get(pool.addRequest);
+  const add = earlier?.add ?? pool.addRequest.bind(pool);
+  const kept = earlier?.sockets?.agent === client.agent ? earlier.sockets : undefined;
+  const sockets = options.balance ? (kept ?? new AgentSockets(client.agent, agent)) : undefined;
   pool.addRequest = (request, target) => {
     const url = request.destroyed || guarded.has(request) ? undefined : urlOfRequest(request, target);
     if (!url) {
@@ -85,6 +89,7 @@ export function guardAgent<A extends Agent>(client: Client, agent: A, options: A
       }
     }
   };
+  guards.set(pool.addRequest, { add, sockets });
   return agent;
 }
 

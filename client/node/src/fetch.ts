@@ -90,7 +90,8 @@ type GuardedFetch = ((input: Input, init?: RepeatableInit) => Promise<Response>)
  * is a success once it is established, and a quiet one does not delay recovery. Once two streams of a service in turn
  * have broken early, the next ones count when they end or have lasted 5 s, and an early break is a failure.
  *
- * The latency leaves out the time in which the call waits for you. The policy's `timeout` limits the wait for the
+ * The latency leaves out the time in which the call waits for you, or in the queue of a dispatcher with a limit.
+ * The policy's `timeout` limits the wait for the
  * response, and then each wait for a chunk, also of an error. A longer download is not interrupted, but counts as a
  * timeout.
  *
@@ -103,6 +104,8 @@ type GuardedFetch = ((input: Input, init?: RepeatableInit) => Promise<Response>)
  * | you cancel a read after a silence of 250 ms and three times the longest earlier pause | abandoned |
  * | a redirect within the service | one call, by its last response |
  * | a redirect to another service | a success; that request is neither guarded nor counted |
+ * | a reset or close before the response, on a connection that was idle for a second | nothing |
+ * | a timeout in the dispatcher's queue | a `pool_timeout` while the service's calls get no answer, and otherwise nothing |
  * | a timeout during a name lookup | a failure of this host; under a plain `guard`, a timeout |
  */
 export function guardFetch(client: Client, options: FetchOptions = {}): GuardedFetch {
@@ -181,12 +184,15 @@ async function exchange(
     if (body !== source) init = withOptions(input, init, { body });
     if (permit.timeoutMs) init = withOptions(input, init, { signal: limit.signal });
     const response = await permit.run((options) => send(input, options), init);
+    hops.leaveQueue();
+    permit.hear();
     upload.end();
     if (property(response, "redirected")) hops.redirect(text(response, "url"));
     return receive(response, permit, limit);
   } catch (error) {
     if (upload.hasFailed || isMistake(error)) attributeToCaller(error);
     limit.end(hops.attribute(outcomeOfTransfer(error, "connect")));
+    hops.leaveQueue();
     throw error;
   }
 }

@@ -3,11 +3,14 @@
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import http from "node:http";
+import net from "node:net";
+import { pipeline } from "node:stream";
 import { text } from "node:stream/consumers";
 import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 
 import { FakeClient, guardAgent, rejectionOf } from "breakerd";
+import tunnel from "tunnel";
 
 import { CLIENTS, plainAgent, startSite } from "./agent-support.mjs";
 import { MODES, serve, until } from "./support.mjs";
@@ -100,6 +103,42 @@ test("the default name is the host", async (context) => {
   assert.equal(rejectionOf(await errorOf(CLIENTS.got(url, agent))).service, new URL(url).host);
 });
 
+test("an agent that is no http.Agent is guarded", async (context) => {
+  const { url } = await serve(context, (request, response) => response.end("ok"));
+  const proxy = http.createServer().on("connect", ({ url: target }, near) => {
+    const far = net.connect(target.split(":")[1], "127.0.0.1", () => near.write("HTTP/1.1 200 OK\r\n\r\n"));
+    pipeline(near, far, near, () => {});
+  });
+  await once(proxy.listen(0, "127.0.0.1"), "listening");
+  context.after(() => void proxy.close());
+  for (const balance of [false, true]) {
+    const client = new FakeClient();
+    const own = tunnel.httpOverHttp({ proxy: { host: "127.0.0.1", port: proxy.address().port }, maxSockets: 2 });
+    const agent = guardAgent(client, own, { balance, name: () => "pay" });
+    const get = async () => text((await once(http.get(url, { agent }), "response"))[0]);
+    assert.equal((await Promise.all([get(), get(), get(), get()])).join(), "ok,ok,ok,ok");
+    await until(() => client.outcomes("pay").length === 4);
+  }
+});
+
+test("guarding an agent again replaces its guard", async (context) => {
+  const site = await startSite(context);
+  for (let times = 0; times < 20_000; times++)
+    guardAgent(site.agent.client, site.pool, { name: () => "pay", balance: true });
+  assert.deepEqual([await site.get(), await site.agent.results()], ["0", "success"]);
+});
+
+test("rejectionOf finds a rejection wherever an SDK's error keeps it", async (context) => {
+  const site = await startSite(context);
+  await site.agent.forceOpen();
+  const refused = await errorOf(site.get());
+  const keeping = (fields) => Object.assign(new Error("no connection"), fields);
+  for (const fields of [{ detail: refused }, { errors: [new Error(), keeping({ inner: refused })] }])
+    assert.equal(rejectionOf(keeping(fields)).code, "override");
+  const circular = keeping({ agent: { lastError: refused } });
+  assert.equal(rejectionOf(Object.assign(circular, { cause: circular })), undefined);
+});
+
 test("invalid arguments throw at once, and count nothing", async (context) => {
   const site = await startSite(context, { protocol: "https", pool: { cert: "garbage" } });
   assert.throws(() => guardAgent(new http.Agent()), /needs a Client/);
@@ -117,12 +156,12 @@ test("the policy's timeout ends a hang, also in the body", async (context) => {
   assert.equal(await site.agent.results(3), "timeout,timeout,timeout");
 });
 
-test("the policy's timeout in the queue is a pool_timeout", async (context) => {
+test("the policy's timeout behind a stream does not count", async (context) => {
   const site = await startSite(context, { permits: "required", timeoutMs: 200, pool: { maxSockets: 1 } });
   site.handle = (request, response) => response.writeHead(200, { "content-type": "text/event-stream" }).write("x");
   const [stream] = await once(site.request().end(), "response");
   const failed = once(site.request().end(), "error");
-  assert.equal(await kinds(site.agent, 2), "success,pool_timeout");
+  assert.equal(await kinds(site.agent, 2), "success,cancelled");
   stream.destroy();
   assert.equal((await failed)[0].code, "ETIMEDOUT");
 });

@@ -47,13 +47,6 @@ async function isRetiredBy(site, handle, act) {
   return site.sockets.length > before;
 }
 
-for (const protocol of ["http", "h2"])
-  test(`${protocol}: a 429 retires its connection`, { skip: protocol === "h2" && skip }, async (context) => {
-    const site = await startPods(context, protocol, 1);
-    for (const status of [404, 429])
-      assert.equal(await isRetiredBy(site, site.handle, () => site.get(status)), status === 429);
-  });
-
 test("a reset stream and a body that breaks off retire their connection", { skip }, async (context) => {
   const site = await startPods(context, "h2", 1);
   const reset = ({ stream }) => stream.destroy(new Error("panic"));

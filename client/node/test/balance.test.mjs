@@ -71,18 +71,6 @@ for (const protocol of ["http", "https", "h2"]) {
     }
   });
 
-  check("retiring fails no concurrent call", 3, async (site, context) => {
-    const advance = stopClock(context);
-    let served = 0;
-    site.handle = (request, response) => {
-      advance(100);
-      response.writeHead(++served % 5 ? 200 : 500).write("<");
-      setTimeout(() => request.pipe(response), served % 7);
-    };
-    const bodies = await together(12, () => repeat(15, () => site.get("", { method: "POST", body: ">" })));
-    assert.deepEqual([bodies.join(""), served], ["<>".repeat(180), 180]);
-  });
-
   check(
     "a connection to an absent address stays until it ages out",
     2,

@@ -28,7 +28,8 @@ async function lengthOf(body) {
 /** Node's own undici has no export, but its first request leaves an instance of its `Agent` in this global. */
 async function limitedDispatcher(connections) {
   await fetch("data:,");
-  const own = globalThis[Symbol.for("undici.globalDispatcher.2")] ?? globalThis[Symbol.for("undici.globalDispatcher.1")];
+  const own =
+    globalThis[Symbol.for("undici.globalDispatcher.2")] ?? globalThis[Symbol.for("undici.globalDispatcher.1")];
   return new own.constructor({ connections });
 }
 

@@ -15,6 +15,7 @@ from .base import forks, mistakes
 from .base.timer import STREAM_WAIT, timer
 from .base.wire import CALL_US_MAX, KIND_MAX
 from .call.attempt_scope import attempt_scope
+from .call.own_queue import OwnQueue
 from .call.strikes import Strikes
 from .outcome.causes import attribute, leaves, rejection_in
 from .outcome.classifier import Classifier
@@ -31,7 +32,19 @@ from .outcome.outcomes import (
     of_error,
     of_status,
 )
-from .outcome.results import ABANDONED, CANCELLED, FAILURE, HOST, IGNORED, SERVICE, SUCCESS, THROTTLED, TIMEOUT, Outcome
+from .outcome.results import (
+    ABANDONED,
+    CANCELLED,
+    EXCUSED,
+    FAILURE,
+    HOST,
+    IGNORED,
+    SERVICE,
+    SUCCESS,
+    THROTTLED,
+    TIMEOUT,
+    Outcome,
+)
 from .outcome.retry_after import is_in_headers, wait_in_error, wait_in_headers, wait_of
 from .pool.pool import Worker
 from .pool.progress import RequestCall
@@ -48,6 +61,7 @@ class Target(Protocol):
     path: str
     # Whether a caller has waited in vain for a stream or a body. Silence is then no sign of a healthy stream.
     streams_hang: bool
+    own_queue: OwnQueue
 
     @property
     def prompt_streams(self) -> dict[tuple[str, object], int]: ...
@@ -377,19 +391,22 @@ class Permit:
         forks.check()
         if outcome != SUCCESS:
             if (attempt := attempt_scope.get()) and (loss := attempt.loss_of(self._began or 0)):
-                outcome, kind, classes = CANCELLED, loss, ()
+                outcome, kind, origin, classes = CANCELLED, loss, SERVICE, ()
             self._note_hang(outcome)
             if hasattr(self, "_unless_success"):
                 self._unless_success(outcome, kind)
         call = (outcome, self._took_us() if took_us is None else took_us, fitting(kind), origin, classes)
+        counted = UNUSED if origin == EXCUSED else call
         if hasattr(self, "_observer"):
-            self._observer.ended(call)
+            self._observer.ended(counted)
         if self._request is not None and outcome in (SUCCESS, IGNORED):
             self._note_progress(self._request, call[1])
         worker, self._worker = self._worker, None
         if worker is not None:
-            worker.end(outcome, call[1])
+            worker.end(counted[0], call[1])
         scope = self._scope
+        # An outer guard must learn of an excused call, so that it reports nothing either.
+        call = call if self._lender or (scope and scope.shared) else counted
         is_repeated = outcome in FAILURES and self._repeats_inner_failure()
         if scope is None:
             self._deliver(UNUSED if is_repeated else call)
@@ -453,6 +470,11 @@ class Permit:
             self._scope.shared.set_resting(is_resting)
         elif self._lender is not None:
             self._lender._set_resting(is_resting)
+
+    def _set_queued(self, is_queued: bool) -> None:
+        """Sets whether the call waits for a connection of its HTTP client's pool. It keeps its worker meanwhile."""
+        if self._lender is not None and self._moment is not None:
+            self._lender._set_queued(is_queued)
 
     def _wait(self) -> None:
         """Marks the caller as waiting for a call that starts only now."""

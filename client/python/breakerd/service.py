@@ -22,6 +22,7 @@ from .cache.sharing import CacheScope
 from .call import holding, inner, nesting
 from .call.admission import Admission, Owner, Undecided, spare_worker
 from .call.answers import awaited, followed
+from .call.own_queue import OwnQueue
 from .call.page import (
     ALL_PPM,
     EVIDENCE_AT,
@@ -142,6 +143,7 @@ class Service:
         self._claimed_until = 0
         # Whether guards run inside its permits from `acquire`, which the fast path does not record.
         self._has_inner_guards = False
+        self.own_queue = OwnQueue()
         self._forget_pool()
 
     @property

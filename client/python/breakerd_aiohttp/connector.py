@@ -11,9 +11,10 @@ from aiohttp.connector import Connection
 from breakerd.balance.balancing import Link, Route
 from breakerd.balance.opening import Opening
 from breakerd.base.hosts import host_name
+from breakerd.http.exchange import sending
 
 from .resolver import Answer, OrderingResolver, ordering
-from .sending import Sending, sending
+from .sending import Sending
 
 
 class BreakerConnector(TCPConnector):
@@ -105,7 +106,7 @@ class BreakerConnector(TCPConnector):
 def _exchange_of(request: ClientRequest) -> Sending | None:
     """Returns None for an unguarded request, which another middleware may send during a guarded one."""
     exchange = sending.get()
-    return exchange if exchange and exchange.request is request else None
+    return exchange if isinstance(exchange, Sending) and exchange.request is request else None
 
 
 def _ordered(opening: Opening, answer: Answer) -> Answer:

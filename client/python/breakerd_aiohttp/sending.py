@@ -4,22 +4,23 @@ from __future__ import annotations
 
 import asyncio
 import functools
+import weakref
 from contextlib import suppress
-from contextvars import ContextVar
-from time import monotonic_ns
 from typing import Any, cast
 
 import aiohttp
 from aiohttp import ClientHandlerType, ClientRequest, ClientResponse
+from aiohttp.connector import Connection
 from yarl import URL
 
 import breakerd
 from breakerd.call.answers import within
 from breakerd.call.downloads import Progress
-from breakerd.http.exchange import Exchange
+from breakerd.http.exchange import Exchange, sending
+from breakerd.http.idleness import Idleness
 from breakerd.http.redirects import Redirect, leading_to
 from breakerd.http.stream_body import StreamBody
-from breakerd.outcome.outcomes import NOT_MADE, POOL_TIMED_OUT, is_interruption
+from breakerd.outcome.outcomes import NOT_MADE, is_interruption
 from breakerd.outcome.results import ABANDONED, SERVICE
 
 
@@ -30,8 +31,7 @@ class Sending(Exchange):
         super().__init__(permit, request)
         self.client = client
         self.request: ClientRequest | None = request  # None once it is sent, because a connection keeps its first context.
-        self._queued_since: int | None = None
-        self._queued_ns = 0
+        self.has_lost_connection = self._is_cut_off = False
         self._has_source, length = _has_source(request), request.headers.get("Content-Length", "")
         self._is_timed = not (self._has_source or (length.isdecimal() and int(length) > TIMED_UPLOAD_MAX))
 
@@ -44,7 +44,8 @@ class Sending(Exchange):
             response = await (handler(request) if limit is None else within(limit, handler(request), asyncio))
         except BaseException as error:
             # A session that closes cuts off its own requests.
-            self.permit._fail(error, CUT_OFF) if request.session.closed else self.fail(error)
+            self._is_cut_off = request.session.closed
+            self.fail(error)
             raise
         finally:
             self.request = None
@@ -54,40 +55,31 @@ class Sending(Exchange):
         self._follow(request, response)
         return response
 
-    def enter_queue(self) -> None:
-        """The request may have to wait for the connector's limit, which is not the service's time."""
-        self._queued_since = monotonic_ns()
-        self.permit._set_resting(True)
-
-    def leave_queue(self) -> bool:
-        """The request has got a connection, or may open one. Returns False if it had already left."""
-        since, self._queued_since = self._queued_since, None
-        if since is not None:
-            self._queued_ns += monotonic_ns() - since
-            self._resume(since)
-        return since is not None
-
     def begin_upload(self) -> None:
         """Keeps a long upload from looking like a hang, to its service and to its address."""
         if not self._is_timed:
             self.permit._set_resting(True)
 
-    def fail(self, error: BaseException) -> None:
+    def _awaits_response(self) -> bool:
+        return self._is_timed and super()._awaits_response()
+
+    def _fail(self, error: BaseException) -> None:
         """A timeout that was mostly spent in the queue is like a cancellation: the agent decides whether the call hung."""
-        is_timeout = isinstance(error, asyncio.TimeoutError)
-        if self._queued_since is not None:
-            self.permit._fail(error, POOL_TIMED_OUT if is_timeout else NOT_MADE)
+        if self._is_cut_off:
+            self.permit._fail(error, CUT_OFF)
+        elif self._queued_since is not None:
+            self.permit._fail(error, NOT_MADE)
         elif self._may_be_callers(error):
             self.permit._fail(error, NOT_MADE, is_callers=True)
-        elif is_timeout and self._queued_ns > (self.permit._took_us() or 0) * 1000:
+        elif isinstance(error, asyncio.TimeoutError) and self._queued_ns > (self.permit._took_us() or 0) * 1000:
             self.permit._fail(error, CUT_OFF)
         else:
-            super().fail(error)
+            super()._fail(error)
 
     def _may_be_callers(self, error: BaseException) -> bool:
         """Whether the source may have caused the error, or the caller may have cancelled an upload that still flowed."""
         if self._has_source:
-            return not isinstance(error, NOT_OF_SOURCE)
+            return not (self.has_lost_connection or isinstance(error, NOT_OF_SOURCE))
         return not self._is_timed and is_interruption(error)
 
     def _follow(self, request: ClientRequest, response: ClientResponse) -> None:
@@ -141,7 +133,8 @@ class _Progress(Progress):
         """The response or the next poll ends the call."""
 
     def _received_bytes(self) -> int:
-        return int(self._content.total_raw_bytes)
+        """aiohttp 3.12 counts only the bytes after decompression."""
+        return int(getattr(self._content, "total_raw_bytes", self._content.total_bytes))
 
     def _is_awaited(self) -> bool:
         """aiohttp stops reading while its buffer is full."""
@@ -152,7 +145,24 @@ class _Progress(Progress):
 
 
 class _Response(ClientResponse):
-    """Ends the call as soon as the caller is done with the body."""
+    """Sees the request's connection, and ends the call as soon as the caller is done with the body."""
+
+    async def start(self, connection: Connection) -> ClientResponse:
+        protocol, transport = connection.protocol, connection.transport
+        if (idleness := _idleness.get(protocol)) is None:
+            idleness = _idleness[protocol] = Idleness()
+        idleness.begin_request()
+        connection.add_callback(idleness.end_request)
+        try:
+            response = await super().start(connection)
+        except aiohttp.ClientConnectionError as error:
+            # After an error of the upload's source, aiohttp has not closed the connection yet.
+            if (transport is None or transport.is_closing()) and isinstance(exchange := sending.get(), Sending):
+                has_begun = isinstance(error, aiohttp.ServerDisconnectedError) and not isinstance(error.message, str)
+                exchange.has_lost_connection, exchange.has_lost_idle_connection = True, idleness.is_unproven and not has_begun
+            raise
+        idleness.begin_response()
+        return response
 
     def close(self) -> None:
         super().close()
@@ -184,7 +194,7 @@ def _response_class(kind: type) -> type[ClientResponse]:
     return kind if issubclass(kind, _Response) else type(kind.__name__, (_Response, kind), {"__module__": kind.__module__})
 
 
-sending: ContextVar[Sending | None] = ContextVar("breakerd_aiohttp", default=None)
+_idleness: weakref.WeakKeyDictionary[object, Idleness] = weakref.WeakKeyDictionary()  # By the connection's protocol.
 
 TIMED_UPLOAD_MAX = 1 << 20  # Bytes. A larger body may take seconds to send.
 # aiohttp passes on the timeouts of an upload's source, and wraps its other errors like those of the connection.

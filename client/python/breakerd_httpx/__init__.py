@@ -30,6 +30,8 @@ success. Set `verify` and `http2` on the inner transport: `BreakerTransport(clie
 A call ends when its response has been read or reading fails, even with `stream()`. 5xx is a failure, 429 is throttled,
 and other 4xx are ignored.
 A download that is closed, dropped or cancelled while data arrives is a success. A failed upload source is not counted.
+Nor is a reset or close before the response, on a connection that was idle for a second. The wait for one of `max_connections`
+is not latency.
 """
 
 from __future__ import annotations
@@ -47,7 +49,7 @@ from breakerd.balance.internals import first_difference
 from breakerd.balance.repeatable_request import RepeatableRequest
 from breakerd.base.hosts import host_name
 from breakerd.call.reading import Reading
-from breakerd.http.exchange import Exchange, Gate, Source
+from breakerd.http.exchange import Exchange, Gate, Source, sending
 from breakerd.http.redirects import Redirect, leading_to
 from breakerd.permit import NO_PERMIT
 from breakerd.repeat.contender import NoRoomError
@@ -55,6 +57,7 @@ from breakerd.request_marks import may_repeat
 from breakerd.wait.waiting import checked_wait
 
 from .pools import DETOUR, balance_transport, has_room
+from .watching import watched
 
 __all__ = ["AsyncBreakerTransport", "BreakerTransport", "RejectedConnectError", "guard", "host_of"]
 
@@ -157,8 +160,8 @@ class _Transport:
     def _chosen(self, request: Any) -> Any:
         for kind, http in self._defaults.items():
             if isinstance(request, kind):
-                return http._transport_for_url(request.url)
-        return self._transport
+                return watched(http._transport_for_url(request.url))
+        return watched(self._transport)
 
     def _as_repeatable(self, request: Any, permit: breakerd.Permit, send: Callable[..., Any]) -> RepeatableRequest | None:
         is_replayable = isinstance(request.stream, _BYTE_STREAMS)
@@ -267,11 +270,15 @@ class _Exchange(Exchange):
         self._timeouts: dict[str, float | None] = {}
 
     def __enter__(self) -> _Exchange:
+        self._prepare()
+        self._token = sending.set(self)
+        return self
+
+    def _prepare(self) -> None:
         if not isinstance(self._source, _BYTE_STREAMS):
             self.request.stream = self.watch(self._source)
         if self.permit.call_timeout is not None:
             self._limit_timeouts()
-        return self
 
     def _limit_timeouts(self) -> None:
         own = self._extensions.get("timeout", {})
@@ -279,6 +286,10 @@ class _Exchange(Exchange):
         self.request.extensions = {**self._extensions, "timeout": self._timeouts}
 
     def __exit__(self, _kind: object, error: BaseException | None, _trace: object) -> None:
+        # The garbage collector may close a coroutine in another context.
+        with suppress(ValueError):
+            sending.reset(self._token)
+        del self._token
         # A transport that reads the whole request replaces its stream.
         if isinstance(self.request.stream, Source):
             self.request.stream = self._source
@@ -311,12 +322,12 @@ class _Attempt(_Exchange):
         super().__init__(permit, twin)
         self._detour = detour
 
-    def __enter__(self) -> _Exchange:
+    def _prepare(self) -> None:
         if self._detour is None:
-            return super().__enter__()
+            super()._prepare()
+            return
         self._limit_timeouts()
         self._timeouts["pool"], self.request.extensions[DETOUR] = 0, self._detour
-        return self
 
     def fail(self, error: BaseException) -> None:
         if self._detour and isinstance(error, _classes("PoolTimeout")):

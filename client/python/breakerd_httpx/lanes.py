@@ -11,6 +11,7 @@ import anyio
 from breakerd.balance.balancing import Route
 from breakerd.base.tasks import Task
 from breakerd.call.attempt_scope import attempt_scope
+from breakerd.http.exchange import sending
 
 LANES_MAX = 6  # A few callers then reach most pods of a small service.
 WAIT = 0.1  # Seconds. That covers a handshake within a region, and a call then takes a busy connection.
@@ -39,6 +40,7 @@ class Opening:
                 raise _OpenedError
 
         attempt_scope.set(None)
+        sending.set(None)
         route, usage, is_adopted = first.for_further_connection(address), self.connection._usage, False
         extensions = {"trace": stop, "sni_hostname": request.extensions.get("sni_hostname"), "timeout": {"connect": TIMEOUT}}
         try:

@@ -3,17 +3,18 @@
 from __future__ import annotations
 
 import functools
-import sys
 from contextlib import suppress
 from operator import attrgetter
 from typing import Any
 
-from breakerd.balance.balancing import Detour, Route, Trail, extend, routing
+from breakerd.balance.balancing import Detour, Route, Trail, routing
 from breakerd.balance.internals import first_difference
+from breakerd.base.extending import extend
 
 from .dialer import SyncDialer, missing_for_dialer
 from .quick_start import Converted, with_quick_start
 from .usage import AsyncBody, Body, Usage
+from .watching import Mixin, library_of
 
 DETOUR = "breakerd_detour"  # The extension of a second attempt's request.
 TEST = "breakerd_test"  # That of a test, until it has its connection.
@@ -22,8 +23,6 @@ POOL_NEEDS = (
     *("_connections", "_max_connections", "_max_keepalive_connections", "_optional_thread_lock", "_requests"),
 )
 STREAM_WINDOW, WINDOW_AMPLE = 2**24 + 2**16, 2**30  # Bytes. httpcore lets a server send the first on each stream.
-
-_Mixin: Any = object  # The real base is a class of either library.
 
 
 def balance_transport(transport: object, route: Route) -> None:
@@ -41,7 +40,7 @@ def has_room(trail: Trail, detour: Detour) -> bool:
 
 
 def _extend_pool(pool: Any, route: Route) -> None:
-    if (core := _library_of(pool)) is None:
+    if (core := library_of(pool)) is None:
         route.warn_only_guarded("the transport is not an HTTPTransport or AsyncHTTPTransport")
     elif getattr(pool, "_proxy", None) or isinstance(
         pool, (core.HTTPProxy, core.AsyncHTTPProxy, core.SOCKSProxy, core.AsyncSOCKSProxy)
@@ -71,7 +70,7 @@ def _missing_in(core: Any, pool: object) -> str | None:
     )
 
 
-class _Pool(_Mixin):  # type: ignore[misc]
+class _Pool(Mixin):  # type: ignore[misc]
     _has_detours = False
 
     def handle_request(self, request: Any) -> Any:
@@ -116,7 +115,7 @@ class _Pool(_Mixin):  # type: ignore[misc]
             if detour:
                 suitable = (each for each in free if each.can_handle_request(origin) and _suits(each, detour))
                 connection = next(suitable, None) or self._open_at_once(origin, free, closing)
-                queued.assign_to_connection(connection or _NoConnection(_library_of(self)))
+                queued.assign_to_connection(connection or _NoConnection(library_of(self)))
             elif is_test and (connection := self._open_at_once(origin, free, closing)):
                 if isinstance(connection, _Connection):
                     connection._usage.is_reserved = True
@@ -190,7 +189,7 @@ class _NoConnection:
     handle_async_request = handle_request
 
 
-class _Connection(_Mixin):  # type: ignore[misc]
+class _Connection(Mixin):  # type: ignore[misc]
     _usage: Usage
 
     def is_available(self) -> bool:
@@ -302,14 +301,9 @@ def _suits(connection: Any, detour: Detour) -> bool:
 
 
 def _adopt(connection: Any, pool: Any) -> None:
-    core = _library_of(pool)
+    core = library_of(pool)
     if isinstance(connection, (core.HTTPConnection, core.AsyncHTTPConnection)):
         vars(connection).setdefault("_usage", Usage(core, pool, pool._optional_thread_lock, connection._origin))
         extend(connection, _SyncConnection if isinstance(connection, core.HTTPConnection) else _AsyncConnection)
     elif route := routing.get():
         route.warn_only_guarded("the pool's connections are not those of httpcore")
-
-
-def _library_of(pool: object) -> Any:
-    loaded = filter(None, map(sys.modules.get, ("httpcore", "httpcore2")))
-    return next((core for core in loaded if isinstance(pool, (core.ConnectionPool, core.AsyncConnectionPool))), None)

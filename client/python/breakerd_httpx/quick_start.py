@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any
 
-from breakerd.balance.balancing import extend
+from breakerd.base.extending import extend
 
 
 class Converted:

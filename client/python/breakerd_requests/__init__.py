@@ -30,6 +30,8 @@ success. To tell a rejection from a connection error, catch `Rejected` first.
 A call ends when its response has been read or reading fails, even with `stream=True`. 5xx is a failure, 429 is
 throttled, and other 4xx are ignored.
 A download that is closed, dropped or cancelled while data arrives is a success. A failed upload source is not counted.
+Nor is a reset or close before the response, on a connection that was idle for a second. With `pool_block`, the wait for a
+connection is not latency.
 """
 
 from __future__ import annotations
@@ -54,7 +56,7 @@ from breakerd.balance.balancing import Detour, Route, Trail, routing
 from breakerd.balance.repeatable_request import RepeatableRequest
 from breakerd.base.hosts import host_name
 from breakerd.call.reading import Reading
-from breakerd.http.exchange import Exchange, Gate
+from breakerd.http.exchange import Exchange, Gate, sending
 from breakerd.http.redirects import Redirect, leading_to
 from breakerd.repeat.contender import NoRoomError
 from breakerd.request_marks import may_repeat
@@ -62,6 +64,7 @@ from breakerd.wait.waiting import checked_wait
 
 from .attempts import Attempts, MaxRetries, own_retries, send_once
 from .pools import balance_pool, has_room
+from .watching import watch_pool
 
 __all__ = ["BreakerAdapter", "RejectedConnectionError", "host_of"]
 
@@ -118,6 +121,7 @@ class BreakerAdapter(HTTPAdapter):
             exchange = Exchange(permit, request) if detour else first
             if detour:
                 exchange.deadline = detour.deadline
+            token = sending.set(exchange)
             try:
                 request.body = _watched(body, exchange)
                 send = functools.partial(plain_send, request, stream, _limited(timeout, exchange), *rest, **options)
@@ -132,6 +136,7 @@ class BreakerAdapter(HTTPAdapter):
                 raise
             finally:
                 request.body = body
+                sending.reset(token)
             if stream and (detour or exchange.permit.call_timeout is not None):
                 _restore_timeout(response.raw, timeout)
             elif detour:
@@ -152,8 +157,9 @@ class BreakerAdapter(HTTPAdapter):
         return attempt(first.permit, None, None)
 
     def cert_verify(self, conn: Any, url: Any, verify: Any, cert: Any) -> None:
-        """Also prepares the pool for `balance`. requests passes it here, wherever a subclass has got it."""
+        """Also prepares the pool. requests passes it here, wherever a subclass has got it."""
         super().cert_verify(conn, url, verify, cert)  # type: ignore[no-untyped-call]
+        watch_pool(conn)
         if self._balance and (route := routing.get()):
             balance_pool(conn, route)
 

@@ -31,11 +31,17 @@ def has_default_dialer(pool: Any, connection: Any) -> bool:
     """Returns whether the program has left the opening of connections to urllib3."""
     kind: Any = getattr(connection, "_breakerd_base", type(connection))
     return (
-        pool._breakerd_base in (urllib3.HTTPConnectionPool, urllib3.HTTPSConnectionPool)
-        and kind in (HTTPConnection, HTTPSConnection)
+        (pool._breakerd_base in (urllib3.HTTPConnectionPool, urllib3.HTTPSConnectionPool) or _is_botocores(pool._breakerd_base))
+        and (kind in (HTTPConnection, HTTPSConnection) or _is_botocores(kind))
         and vars(connection).keys().isdisjoint(("connect", "_new_conn"))
         and all(is_unpatched(step, "urllib3") for step in (kind.connect, kind._new_conn, sockets.create_connection))
     )
+
+
+def _is_botocores(kind: type) -> bool:
+    """Its pools and connections only add the wait for `100 Continue`."""
+    names = ("AWSHTTPConnection", "AWSHTTPSConnection", "AWSHTTPConnectionPool", "AWSHTTPSConnectionPool")
+    return any(kind is getattr(sys.modules.get("botocore.awsrequest"), name, None) for name in names)
 
 
 class Dialer(HTTPConnection):

@@ -6,12 +6,14 @@ from typing import Any
 
 import urllib3
 
-from breakerd.balance.balancing import Detour, Link, Route, Trail, extend, routing
+from breakerd.balance.balancing import Detour, Link, Route, Trail, routing
 from breakerd.balance.internals import first_difference
+from breakerd.base.extending import extend
 
 from .dialer import Dialer, has_default_dialer, missing_for_dialer
+from .watching import NEEDS
 
-POOL_NEEDS = ("_get_conn(timeout)", "_put_conn(conn)", "_make_request(conn, ...)", "block", "conn_kw", "pool", "proxy")
+POOL_NEEDS = (*NEEDS, "conn_kw", "pool", "proxy")
 
 
 def balance_pool(pool: object, route: Route) -> None:

@@ -1,4 +1,4 @@
-"""The caller of the suite for HTTP adapters, whose commands `tests/adapters/callers.py` describes. Its argument is the client."""
+"""The caller of the suite for HTTP adapters (`tests/adapters/callers.py`). Its argument names the client."""
 
 import asyncio
 import functools
@@ -143,7 +143,9 @@ class Aiohttp(Caller):
             self.middlewares = tuple
             return aiohttp.ClientSession(connector=aiohttp.TCPConnector(**options))
         self.middlewares = lambda: (BreakerMiddleware(self.client, **self.naming),)
-        return aiohttp.ClientSession(connector=BreakerConnector(balance=self.balance, **options), middlewares=self.middlewares())
+        return aiohttp.ClientSession(
+            connector=BreakerConnector(balance=self.balance, **options), middlewares=self.middlewares()
+        )
 
     async def send(self, method, url, body, timeout, read):
         own = {"middlewares": self.middlewares()} if self.guards_each else {}

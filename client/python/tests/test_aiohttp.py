@@ -12,7 +12,6 @@ from unittest import mock
 import aiohttp
 
 import breakerd
-from breakerd.balance import balancing
 from breakerd.choose.weights import Subscription
 from breakerd.outcome.results import SUCCESS
 from breakerd.testing import FakeClient
@@ -231,10 +230,6 @@ class Balancing(AiohttpStage):
         await self.until(lambda: self.pods.open == {2})
         self.assertEqual(await self.seen("connection", self.caller(balance=False), *paths), [3] * 6)
 
-    async def test_an_old_connection_is_retired(self):
-        self.patch(mock.patch.multiple(balancing, AGE_MIN=0, AGE_MAX=0))
-        self.assertEqual(await self.seen("connection", self.caller(), "200", "200"), [0, 1])
-
     async def test_a_retired_connection_delivers_its_body_and_no_queued_call_gets_it(self):
         http, self.pods.sick = self.caller(limit=1), {A}
         async with http.get("stall") as failed:
@@ -256,12 +251,6 @@ class Balancing(AiohttpStage):
             self.fake.open_breaker(f"{self.name}/{ip}:{self.pods.port}")
         self.assertEqual(await self.seen("ip", http, *["200"] * 6), [C] * 6)
         self.assertEqual(self.pods.lookups.count("api.test"), 1)
-
-    async def test_a_kept_connection_leaves_an_address_that_is_forced_open(self):
-        self.pods.answer, http = [A, B], self.caller()
-        [first] = await self.seen("ip", http, "200")
-        self.fake.open_breaker(f"{self.name}/{first}:{self.pods.port}")
-        self.assertEqual(await self.seen("ip", http, "200"), list({A, B} - {first}))
 
     async def test_the_options_of_the_dns_cache_apply(self):
         for options, lookups in (

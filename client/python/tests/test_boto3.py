@@ -156,6 +156,25 @@ class Recipe(Comparison):
         with mock.patch.object(socket, "getaddrinfo", lambda _, *rest, **named: resolve("127.0.0.1", *rest, **named)):
             self.compare(table, self.run_case)
 
+    def test_an_upload_that_is_refused_before_its_body_raises_the_services_error(self):
+        def refuse(handler):
+            handler.close_connection, body = True, b"<Error><Code>AccessDenied</Code></Error>"
+            handler.wfile.write(b"HTTP/1.1 403 No\r\nconnection: close\r\ncontent-length: %d\r\n\r\n%s" % (len(body), body))
+
+        body, client = io.BytesIO(b"x" * 20_000_000), FakeClient()
+        with mock.patch.object(Bucket, "handle_expect_100", refuse), self.assertNoLogs("breakerd"):
+            self.assertEqual(self.run_case(upload("a", lambda: body), client)["Error"]["Code"], "AccessDenied")
+        self.assertEqual([outcome.result for outcome in client.outcomes("web")], ["ignored"])
+
+    def test_the_signed_path_is_sent_although_requests_would_shorten_it(self):
+        with mock.patch.object(BreakerAdapter, "request_url", lambda _, sent, _proxies: "/" + sent.path_url.lstrip("/")):
+            s3 = self.s3(FakeClient())
+            s3.meta.events.register("before-sign", lambda request, **_: setattr(request, "url", f"{self.server.url}//logs/a"))
+            with mock.patch.object(Bucket, "do_GET", lambda handler: lines.append(handler.raw_requestline) or handler.answer()):
+                lines = []
+                download("a")(s3)
+        self.assertEqual(lines, [b"GET //logs/a HTTP/1.1\r\n"])
+
     def test_a_rejection_is_retried_as_a_failure_to_connect(self):
         (client := FakeClient()).open_breaker("web")
         with self.assertRaises(exceptions.EndpointConnectionError) as caught:

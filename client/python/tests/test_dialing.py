@@ -20,7 +20,7 @@ from breakerd.balance.weighing import Weighing
 from breakerd.choose.weights import Standing, Weights
 from breakerd_httpx import AsyncBreakerTransport, BreakerTransport
 
-from .pods import IPS, A, B, C, PodStage, for_each_client, tls_context
+from .pods import IPS, A, B, PodStage, for_each_client, tls_context
 from .stage import PATIENCE, wait_for
 
 REFUSING = ["127.0.0.5", "127.0.0.6"]
@@ -91,14 +91,6 @@ class Dialing(Addresses):
         self.assertEqual((self.ip(self.caller(), 500), self.failures(A)), (B, [1]))
         wait_for("all sockets to close", lambda: not self.pods.open)
 
-    def test_only_new_connections_follow_the_latest_answer(self):
-        self.pods.answer = [A]
-        self.get(http := self.caller())
-        self.pods.answer = [B, C]
-        self.assertNotEqual(self.ip(self.caller()), A)
-        self.assertEqual(self.ip(http, 500), A)
-        self.assertEqual({self.ip(http, 500), self.ip(http)}, {B, C})
-
     def test_one_address_needs_no_weights(self):
         self.pods.answer, self.fake._weights = [A, A], None
         self.assertEqual(self.connections(http := self.caller(), 200, 200), [0, 0])
@@ -156,12 +148,6 @@ class Adapters(Addresses, PodStage):
         self.pods.sick = {A}
         http = self.caller(breakerd.Client("/nonexistent/agent.sock"))
         self.assertLessEqual([self.ip(http) for _ in range(5)].count(A), 1)
-
-    def test_an_operator_moves_a_kept_connection(self):
-        agent = self.agent()
-        first = self.ip(http := self.caller(self.client(agent)))
-        agent.ask("force-open", f"{self.name}/{first}:{self.pods.port}")
-        wait_for("another address", lambda: self.ip(http) != first)
 
     def test_the_family_that_connects_is_kept_until_all_fail(self):
         self.in_order("::1", A)

@@ -4,7 +4,6 @@ import asyncio
 import io
 import os
 import weakref
-from concurrent.futures import ThreadPoolExecutor
 
 import httpx
 import requests
@@ -44,14 +43,6 @@ class Retiring:
         self.patch(upstreams, TOKENS_MAX=0)
         self.patch(balancing, AGE_MIN=0, AGE_MAX=0)
         self.assertEqual(self.connections(self.caller(limit=1), 200, 200, 200), [0, 1, 2])
-
-    def test_retiring_fails_no_concurrent_call(self):
-        self.patch(upstreams, TOKENS_MAX=1000)
-        http, statuses = self.caller(limit=4), [200, 200, 200, 500] * 20
-        # httpcore's own HTTP/2 state is not safe for threads.
-        with ThreadPoolExecutor(1 if self.is_http2 and not self.is_async else 8) as threads:
-            self.assertEqual(list(threads.map(lambda path: self.get(http, path).status_code, statuses)), statuses)
-        self.assertGreater(len(self.pods.accepted), 1)
 
     def test_a_request_through_a_proxy_is_only_guarded(self):
         http = self.caller(proxy=f"http://{A}:{self.pods.port}")

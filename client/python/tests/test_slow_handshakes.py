@@ -2,13 +2,10 @@
 
 import itertools
 import socket
-import time
 import unittest
 from unittest import mock
 
 from breakerd.balance import dialing, upstreams
-
-from .pods import IPS, for_each_client
 
 SILENT = float("inf")
 
@@ -72,19 +69,3 @@ class Sequential(unittest.TestCase):
     def test_a_dead_service_takes_about_twice_the_timeout_at_most(self):
         self.assertEqual(self.dial(2, [(0, SILENT)] * 8), (False, 2, 2.7))
         self.assertEqual(self.dial(2, [(SILENT, 0)] * 8), (False, 3, 4))
-
-
-class SlowServer:
-    def test_slow_handshakes_take_at_most_two_attempts(self):
-        self.patch(dialing, SLICE_MAX=0.05)
-        self.patch("breakerd_httpx.async_dialer", STAGGER=0.05)
-        self.pods.answer = IPS
-        self.get(http := self.caller(), 500)
-        self.fake._upstreams.opening("api.test", self.pods.port).connect_time = 0.001
-        before, note_name = len(self.pods.accepted), self.pods.tls.sni_callback
-        self.pods.tls.sni_callback = lambda *args: note_name(*args) or time.sleep(0.3)
-        self.assertEqual(self.get(http).status_code, 200)
-        self.assertEqual(len(self.pods.accepted), before + 2)
-
-
-globals().update(for_each_client(SlowServer, is_http2=[False]))

@@ -1,8 +1,10 @@
 // Opens further HTTP/2 connections to one origin in the background, when each of its connections has a call waiting.
 
+import type { Socket } from "node:net";
 import { performance } from "node:perf_hooks";
 
 import { clearTimeout, setTimeout } from "../base/timers";
+import { Idleness } from "../http/idleness";
 import { pickFurther } from "./addresses";
 import type { BalancedCall } from "./call";
 import { HttpConnection } from "./connection";
@@ -23,6 +25,21 @@ interface Opening {
   readonly address: string | undefined;
   /** The requests that it would get, while they may wait for it. */
   waiting: Waiting | undefined;
+}
+
+/** A socket notices that the server has closed it only if it is read. So this keeps the server's first frames meanwhile. */
+export class UnusedSocket {
+  private readonly received: Buffer[] = [];
+  private readonly keep = this.received.push.bind(this.received);
+
+  constructor(private readonly socket: Socket) {
+    Idleness.of(socket.on("data", this.keep));
+  }
+
+  take(): Socket {
+    this.socket.off("data", this.keep).pause().unshift(Buffer.concat(this.received));
+    return this.socket.ref();
+  }
 }
 
 export class FurtherConnections {

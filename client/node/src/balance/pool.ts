@@ -2,14 +2,13 @@
 // cannot close one of its clients, which is the only safe way to retire an HTTP/2 connection.
 
 import { AsyncResource } from "node:async_hooks";
-import type { Socket } from "node:net";
 import { performance } from "node:perf_hooks";
 
 import { clearTimeout, setImmediate, setTimeout } from "../base/timers";
 import type { BalancedCall } from "./call";
 import { HttpConnection } from "./connection";
 import { Dialer } from "./dialer";
-import { FurtherConnections, LANES_MAX } from "./further";
+import { FurtherConnections, LANES_MAX, UnusedSocket } from "./further";
 import type { Connected } from "./race";
 import { connectorOf, type Dispatcher, type DispatchOptions, type OnConnect, type Target } from "./undici";
 import type { Upstream } from "./upstream";
@@ -26,7 +25,7 @@ interface Member {
   isBusy: boolean;
   readonly unanswered: Set<BalancedCall>;
   /** A further connection that the client has yet to ask for. */
-  unused: Socket | undefined;
+  unused: UnusedSocket | undefined;
   connection?: HttpConnection | "dialing" | undefined;
 }
 
@@ -107,7 +106,7 @@ export class OriginPool {
     if (connection.isRetired(performance.now())) connection.retire();
   }
 
-  private add(latestCall: BalancedCall, unused?: Socket): Member {
+  private add(latestCall: BalancedCall, unused?: UnusedSocket): Member {
     const connect = (target: Target, callback: OnConnect): void => {
       this.connect(member, target, callback);
     };
@@ -142,11 +141,11 @@ export class OriginPool {
 
   /** A client connects only for a request, and a server soon closes a connection that stays silent. */
   private adopt(call: BalancedCall, connected: Connected): void {
-    const member = this.add(call, connected.socket);
+    const member = this.add(call, new UnusedSocket(connected.socket));
     this.attach(member, connected, call.user);
     const drop = (): void => {
       if (!member.unused) return;
-      member.unused.destroy();
+      connected.socket.destroy();
       this.remove(member);
     };
     connected.socket.once("close", drop);
@@ -158,7 +157,7 @@ export class OriginPool {
     if (unused) {
       queueMicrotask(() => {
         member.unused = undefined;
-        callback(null, unused.ref());
+        callback(null, unused.take());
       });
       return;
     }

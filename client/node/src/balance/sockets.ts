@@ -46,7 +46,7 @@ export class AgentSockets {
   private hasWarned = false;
 
   constructor(
-    private readonly agent: Agent,
+    readonly agent: Agent,
     private readonly pool: HttpAgent,
   ) {
     const connector = pool as unknown as { createConnection?: (options: Options, ...rest: unknown[]) => unknown };
@@ -108,7 +108,9 @@ export class AgentSockets {
     const now = performance.now();
     if (now - this.reviewedAt < REVIEW_MS) return;
     this.reviewedAt = now;
-    for (const socket of Object.values(this.pool.freeSockets).flatMap((sockets) => sockets ?? [])) {
+    // Node accepts agents that are no `http.Agent`.
+    const freeSockets = (this.pool as Partial<HttpAgent>).freeSockets ?? {};
+    for (const socket of Object.values(freeSockets).flatMap((sockets) => sockets ?? [])) {
       const dialed = this.dialed.get(socket);
       // Otherwise the agent could use the socket until it has closed.
       if (dialed && closeIfRetired(dialed)) socket.emit("agentRemove");

@@ -1,8 +1,10 @@
 // The right to report a call, and the receiver of that report.
 
+import { performance } from "node:perf_hooks";
+
 import { type Terms, unguardedTerms } from "../base/protocol";
 import type { History } from "../link/history";
-import { ABANDONED, CANCELLED, type Outcome } from "../outcome/outcome";
+import { ABANDONED, CANCELLED, type Outcome, POOL_TIMEOUT } from "../outcome/outcome";
 import type { Worker } from "../pool/worker";
 import type { Honour } from "./honour";
 
@@ -30,7 +32,14 @@ export class Grant {
   isConfined = false;
   /** False for a second attempt. */
   earnsRetry = true;
+  /** Whether its failure says nothing about the service. It is still a failure for fallbacks, retries and outer guards. */
+  isExcused = false;
   private isResting = false;
+  /** Where its HTTP request waits, if it has one, and since when. */
+  private place: "queued" | "sent" | undefined = undefined;
+  private placedAt = 0;
+  /** The time that the request has spent in its client's queue. */
+  private queuedMs = 0;
 
   constructor(
     readonly ledger: Ledger,
@@ -53,9 +62,37 @@ export class Grant {
   /** Sets whether the call is open without waiting for the service. The agent would take it for a hang. */
   setResting(isResting: boolean): void {
     if (isResting === this.isResting || this.isUsed) return;
+    this.countPlace(-1);
     this.isResting = isResting;
+    this.countPlace(1);
     this.worker?.setResting(isResting);
     if (!this.terms.isPermit) this.ledger.addInFlight?.(isResting ? -1 : 1);
+  }
+
+  /** Sets whether its request waits for a connection of the client's own pool. It keeps its worker meanwhile. */
+  setQueued(isQueued: boolean): void {
+    const place = isQueued ? "queued" : "sent";
+    if (place === this.place) return;
+    const now = performance.now();
+    if (this.place === "queued") this.queuedMs += now - this.placedAt;
+    this.countPlace(-1);
+    this.place = place;
+    this.placedAt = now;
+    this.countPlace(1);
+  }
+
+  /** Forgets the request of an earlier inner call. */
+  renew(): void {
+    if (!this.place) return;
+    this.countPlace(-1);
+    this.place = undefined;
+    this.queuedMs = 0;
+  }
+
+  private countPlace(change: 1 | -1): void {
+    if (!this.place || this.isResting || this.isUsed) return;
+    // The agent itself counts a call with a permit.
+    if (this.place === "sent" || !this.terms.isPermit) this.ledger.history.queue[this.place] += change;
   }
 
   /** Returns the permit of a closed breaker, which would stay in flight. The call is then reported without one. */
@@ -73,15 +110,29 @@ export class Grant {
     if (!this.isUsed) this.report(call?.outcome ?? CANCELLED, call?.tookMs ?? 0);
   }
 
-  /** A deadline that ran during the wait is not the service's timeout. */
+  /** Returns how an outcome counts. A deadline that ran during a wait in this process is not the service's timeout. */
   judge(outcome: Outcome): Outcome {
-    return outcome.result === "timeout" && this.waitedSignals?.some(({ aborted }) => aborted) ? ABANDONED : outcome;
+    const { result } = outcome;
+    if (result === "success") return outcome;
+    const placedMs = this.place ? performance.now() - this.placedAt : Infinity;
+    if (this.place === "queued" && result === "timeout")
+      return this.ledger.history.queue.stalls(placedMs) ? POOL_TIMEOUT : CANCELLED;
+    if (this.isExcused || (this.place === "queued" && result === "abandoned")) return CANCELLED;
+    if (result !== "timeout") return outcome;
+    return this.queuedMs > placedMs || this.waitedSignals?.some(({ aborted }) => aborted) ? ABANDONED : outcome;
   }
 
   /** Reports a call that is in flight. */
   report(outcome: Outcome, tookMs: number): void {
+    const judged = this.judge(outcome);
+    if (this.place) {
+      // The agent judges these by their duration, even if the call is not timed.
+      if (judged === POOL_TIMEOUT || judged === ABANDONED) tookMs ||= this.queuedMs + performance.now() - this.placedAt;
+      if (tookMs) tookMs = Math.max(tookMs - this.queuedMs, Number.EPSILON);
+      this.countPlace(-1);
+    }
     this.isUsed = true;
-    const counted = this.ledger.report(this.terms, this.judge(outcome), tookMs, this.earnsRetry);
+    const counted = this.ledger.report(this.terms, judged, tookMs, this.earnsRetry);
     this.worker?.end(counted, tookMs);
     this.honour?.record(this.terms, counted);
   }

@@ -360,6 +360,21 @@ export class Permit implements Caller {
     this.updateResting();
   }
 
+  /** Sets whether its request waits for a connection of the client's own pool, rather than for the service. */
+  setQueued(isQueued: boolean): void {
+    if (!this.hasEnded) this.grant?.setQueued(isQueued);
+  }
+
+  /** Notes a sign of life from the service. A stream gives those after its call has ended. */
+  hear(): void {
+    this.grant?.ledger.history.queue.hear();
+  }
+
+  /** Keeps the failure that is about to be reported from being counted. */
+  excuse(): void {
+    if (this.grant && !this.hasEnded) this.grant.isExcused = true;
+  }
+
   /**
    * Judges an abort that came from inside the call. It was a deadline if the call has taken longer than the latest
    * success; otherwise this returns undefined. It is a timeout if a service that was much faster has fallen silent.
@@ -579,6 +594,7 @@ export class Permit implements Caller {
 
   private begin(grant: Grant, began: number): void {
     this.hold(grant, undefined, 0);
+    grant.renew();
     this.tellFallbacks();
     this.contender?.noteBegin(this);
     if (this.contender?.isSecond && this.contender.isRelated(this)) grant.earnsRetry = false;

@@ -1,5 +1,6 @@
 // Observes the body of a response, limits each wait for it, and ends the call with it.
 
+import { performance } from "node:perf_hooks";
 import { Readable } from "node:stream";
 import type { ReadableStreamReadResult, UnderlyingSource } from "node:stream/web";
 
@@ -15,6 +16,8 @@ import { Flow } from "./flow";
 const READ_AHEAD_BYTES = 65_536;
 /** A call ends once the application has stopped reading for this long. */
 export const IDLE_READER_MS = 1000;
+/** A body that still flows this long after its reader last asked for it waits for that reader. */
+export const UNREAD_MS = 250;
 /** Before version 7.21, undici reads an aborted response with an `AbortError` instead of the signal's reason. */
 const HIDES_ABORT_REASON = /^([0-6]|7\.(1?\d|20))\./.test(process.versions.undici ?? "");
 const BODY_METHODS = ["arrayBuffer", "blob", "bytes", "formData", "json", "text"];
@@ -85,6 +88,7 @@ class Download {
   private mayRead = true;
   /** Whether the application waits for a chunk. */
   private isAwaited = false;
+  private awaitedAt = performance.now();
   private hasEnded = false;
   private idleTimer: NodeJS.Timeout | undefined;
 
@@ -124,11 +128,13 @@ class Download {
   private async pull(controller: Controller): Promise<void> {
     this.limit.signal.throwIfAborted();
     this.isAwaited = true;
+    if (!this.flow.awaitsService && !this.mayRead) this.flow.waitFor("service");
     // The policy's timeout limits each wait, so that it ends a stalled body but not a long one.
     this.limit.startTimer();
     const chunk = (await this.reads.shift())?.value;
     this.limit.stopTimer();
     this.isAwaited = false;
+    this.awaitedAt = performance.now();
     if (chunk) {
       this.bufferedBytes -= chunk.length;
       this.readAhead();
@@ -152,7 +158,7 @@ class Download {
       return;
     }
     this.mayRead = false;
-    this.flow.waitFor("service");
+    this.flow.waitFor(this.isAwaited || performance.now() - this.awaitedAt < UNREAD_MS ? "service" : "caller");
     this.endIfIdle(this.permit.timeoutMs);
     const read = this.reader.read();
     this.reads.push(read);

@@ -2,18 +2,21 @@
 //
 // A response has no event for its arrival in full, and a reader may never come. So this watches the socket's data.
 
-import { errorMonitor } from "node:events";
+import { errorMonitor, type EventEmitter } from "node:events";
 import type { Agent, ClientRequest, IncomingMessage } from "node:http";
 import type { Socket } from "node:net";
+import { performance } from "node:perf_hooks";
 
+import { property } from "../base/shape";
 import { clearTimeout, setTimeout } from "../base/timers";
 import type { Permit } from "../call/permit";
 import type { StreamWatch } from "../call/stream-watch";
 import { outcomeOfAbort, outcomeOfTransfer } from "../outcome/errors";
 import { acceptsStream, CALLERS_ACT, CANCELLED, header, isStream, type Outcome } from "../outcome/outcome";
 import { outcomeOfStatus, OWN_FAULT, SUCCESS, TIMEOUT } from "../outcome/outcome";
-import { IDLE_READER_MS } from "./download";
+import { IDLE_READER_MS, UNREAD_MS } from "./download";
 import { Flow } from "./flow";
+import { Idleness } from "./idleness";
 import type { Redirect } from "./redirect";
 import { beforeResponse } from "./responses";
 
@@ -22,13 +25,14 @@ import { beforeResponse } from "./responses";
  * both are checked at this interval, which is well below the time of a stall.
  */
 const CHECK_MS = 50;
-const POOL_TIMEOUT: Outcome = { result: "timeout", kind: "pool_timeout" };
 const TRUNCATED: Outcome = { result: "failure", kind: "connection_closed" };
 
 export class Exchange {
   private readonly flow: Flow;
   private socket: Socket | undefined;
+  private idleness: Idleness | undefined;
   private response: IncomingMessage | undefined;
+  private respondedAt = 0;
   private stream: StreamWatch | undefined;
   private waiting: AbortController | undefined;
   private timer: NodeJS.Timeout | undefined;
@@ -64,8 +68,8 @@ export class Exchange {
     this.waitFor("service");
     // This runs just before Node hands over a socket that it has at once.
     process.nextTick(() => {
-      const queues = Object.values(this.pool.requests) as unknown[][];
-      this.wasQueued = queues.some((queue) => queue.lastIndexOf(request) >= 0);
+      this.wasQueued = isQueued(request, this.pool);
+      if (!this.socket) this.permit.setQueued(this.wasQueued);
       this.checkDestroyed();
     });
   }
@@ -86,6 +90,9 @@ export class Exchange {
     const { request } = this;
     clearTimeout(this.checkTimer);
     this.socket = socket.prependListener("timeout", this.onSilence);
+    (socket as EventEmitter).on(errorMonitor, this.onSocketError);
+    this.idleness = Idleness.of(socket).beginRequest();
+    this.permit.setQueued(false);
     if (acceptsStream(String(request.getHeader("accept")))) this.permit.expectStream();
     // Node closes the connection of an upgrade that has no listener.
     for (const event of ["upgrade", "connect"])
@@ -116,7 +123,10 @@ export class Exchange {
   private onResponse(response: IncomingMessage): void {
     const { permit } = this;
     const { statusCode = 0, headers } = (this.response = response);
+    this.idleness?.beginResponse();
     if (this.hasEnded) return;
+    permit.hear();
+    this.respondedAt = performance.now();
     this.flow.waitFor("service");
     if (this.redirect.offer(permit, response)) {
       this.release();
@@ -139,22 +149,38 @@ export class Exchange {
   private readonly onData = (): void => {
     if (this.hasEnded) return;
     this.isSilent = false;
+    this.permit.hear();
     if (this.response?.complete) this.end(SUCCESS);
     else if (this.stream) this.stream.noteData();
-    else this.waitFor(this.socket?.isPaused() ? "caller" : "service");
+    else this.waitFor(this.socket?.isPaused() || this.isUnread() ? "caller" : "service");
   };
+
+  private isUnread(): boolean {
+    return this.response?.readableDidRead === false && performance.now() - this.respondedAt >= UNREAD_MS;
+  }
 
   private readonly onSilence = (): void => {
     this.isSilent = true;
   };
 
+  /** axios destroys the request before that emits the socket's error, which would then look like a cancellation. */
+  private readonly onSocketError = (error: Error): void => {
+    if (!this.request.destroyed) this.onError(error);
+  };
+
   private onError(error: Error): void {
     // Node also destroys a request whose tunnel fails, which has no socket yet.
     if ((this.socket ?? this.wasQueued) && (this.request.destroyed || this.response?.destroyed)) this.cancel(error);
-    else this.end(outcomeOfTransfer(error, this.response ? "connection_closed" : "connect"));
+    else this.fail(outcomeOfTransfer(error, this.response ? "connection_closed" : "connect"));
+  }
+
+  private fail(outcome: Outcome): void {
+    if (outcome.result === "failure" && !this.hasEnded && this.idleness?.isUnproven) this.permit.excuse();
+    this.end(outcome);
   }
 
   private onClose(): void {
+    this.idleness?.endRequest();
     if (this.socket?.readableEnded && this.response?.complete === false) this.end(TRUNCATED);
     else this.cancel(undefined);
   }
@@ -186,7 +212,7 @@ export class Exchange {
   private interrupted(outcome: Outcome): Outcome {
     const { request, socket, flow } = this;
     if (!this.hasBegun) return CANCELLED;
-    if (!socket && this.wasQueued) return outcome === TIMEOUT ? POOL_TIMEOUT : CANCELLED;
+    if (!socket && this.wasQueued) return outcome === TIMEOUT ? TIMEOUT : CANCELLED;
     // A socket gets its port after the name lookup.
     if (outcome === TIMEOUT && socket?.connecting && !socket.localPort) return OWN_FAULT;
     const isTransfer = this.response !== undefined || !request.writableEnded;
@@ -205,6 +231,14 @@ export class Exchange {
     this.hasEnded = true;
     clearTimeout(this.timer);
     clearTimeout(this.checkTimer);
-    this.socket?.off("timeout", this.onSilence).off("data", this.onData).off("resume", this.onData);
+    this.socket?.off("timeout", this.onSilence).off(errorMonitor, this.onSocketError);
+    this.socket?.off("data", this.onData).off("resume", this.onData);
   }
+}
+
+/** An `http.Agent` has a list of requests for each host. The agents of `tunnel` have one list of their options. */
+function isQueued(request: ClientRequest, pool: Agent): boolean {
+  const queues = property(pool, "requests");
+  if (Array.isArray(queues)) return queues.findLastIndex((options) => property(options, "request") === request) >= 0;
+  return Object.values(queues ?? {}).some((queue) => Array.isArray(queue) && queue.lastIndexOf(request) >= 0);
 }

@@ -24,6 +24,7 @@ export class Flow {
 
   /** Records progress, and whose turn it is now. */
   waitFor(side: "service" | "caller"): void {
+    if (this.awaitsService) this.permit.hear();
     this.longestWaitMs = Math.max(this.longestWaitMs, this.waitedMs());
     this.waitingSince = side === "service" ? performance.now() : undefined;
     this.permit.setPaused(side === "caller");

@@ -1,5 +1,6 @@
 // What this process has seen of a service's responses.
 
+import { OwnQueue } from "../call/own-queue";
 import { Strikes } from "../call/stream-watch";
 import type { Lateness } from "../repeat/lateness";
 import { RetryLoops } from "../repeat/retry-loops";
@@ -17,6 +18,7 @@ export class History {
   streamsHangUntil = 0;
   /** The latest success that was timed. */
   lastSuccess: { readonly tookMs: number; readonly ended: number } | undefined;
+  readonly queue = new OwnQueue();
   readonly strikes = new Strikes();
   readonly retries = new RetryLoops();
   /** Created by the first repeatable call. */

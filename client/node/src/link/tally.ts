@@ -189,7 +189,8 @@ export class Tally implements Ledger {
     this.balancer?.reports?.appendSuccesses();
     this.counts = new Counts();
     this.isListed = false;
-    return `used\t${this.name}\t${allowed}\t${rejected}\t${this.inFlight}\t${fallbacks}\t${answered}${policy}\n`;
+    const inFlight = this.inFlight - this.history.queue.excluded;
+    return `used\t${this.name}\t${allowed}\t${rejected}\t${inFlight}\t${fallbacks}\t${answered}${policy}\n`;
   }
 
   /** Whether a call was dropped right after its start, or right after a later call was answered. Each answer excuses one. */

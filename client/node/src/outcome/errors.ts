@@ -1,5 +1,7 @@
 // Classifies errors, as agent/docs/libraries.md specifies.
 
+import { isNativeError } from "node:util/types";
+
 import { isObject, namesOf, property, text } from "../base/shape";
 import { outcomeOfClientError } from "./client-errors";
 import { outcomeOfCode, outcomeOfType } from "./codes";
@@ -33,6 +35,7 @@ const TIMEOUT_WORDS = /\b(timeout|timed out|deadline)\b/i;
 /** Where errors keep their cause: the standard, Sequelize, TypeORM, Objection and node-redis. */
 const CAUSE_KEYS = ["cause", "original", "driverError", "nativeError", "originalError"];
 const CAUSES_MAX = 10;
+const SEARCHED_MAX = 100;
 
 const callersErrors = new WeakSet<object>();
 
@@ -41,12 +44,28 @@ export function attributeToCaller(error: unknown): void {
   if (isObject(error)) callersErrors.add(error);
 }
 
-/** Returns the rejection that an error is, or that it has among its causes. */
+/**
+ * Returns the rejection that an error is, or that it keeps: as its cause, in any other property, or in a list of errors.
+ * An error that keeps only the message, as Elasticsearch's does, has none.
+ */
 export function rejectionOf(error: unknown): RejectedError | undefined {
-  let rejection: RejectedError | undefined;
-  for (let cause = error, depth = 0; isObject(cause) && depth < CAUSES_MAX; cause = causeOf(cause), depth++)
-    if (cause instanceof RejectedError) rejection = cause;
-  return rejection;
+  const errors = new Set(isObject(error) ? [error] : []);
+  for (const each of errors) {
+    if (each instanceof RejectedError) return each.cause instanceof RejectedError ? each.cause : each;
+    for (const inner of errorsIn(each)) if (errors.size < SEARCHED_MAX) errors.add(inner);
+  }
+  return undefined;
+}
+
+/** Other objects are left out, because a request or an agent can lead to the errors of other calls. */
+function errorsIn(error: object): object[] {
+  try {
+    const own = Object.values(Object.getOwnPropertyDescriptors(error)).flatMap(({ value }): unknown => value);
+    return [causeOf(error), ...own.filter((value) => value instanceof Error || isNativeError(value))].filter(isObject);
+  } catch {
+    // A proxy can refuse inspection.
+    return [];
+  }
 }
 
 /** Whether a response has `Retry-After` with any value, or an error has such a response among its causes. */

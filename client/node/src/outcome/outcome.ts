@@ -24,6 +24,7 @@ export const SUCCESS: Outcome = { result: "success" };
 export const CANCELLED: Outcome = { result: "cancelled" };
 export const ABANDONED: Outcome = { result: "abandoned" };
 export const TIMEOUT: Outcome = { result: "timeout" };
+export const POOL_TIMEOUT: Outcome = { result: "timeout", kind: "pool_timeout" };
 export const CONNECT: Outcome = { result: "failure", kind: "connect" };
 /** This host could not start the call. */
 export const OWN_FAULT: Outcome = { ...CONNECT, ownFault: true };

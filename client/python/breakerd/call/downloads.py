@@ -82,6 +82,8 @@ class Progress:
             self._received, self._is_stalled = received, False
             flow.hear()
             flow.ask()
+            if service := self._permit._service():
+                service.own_queue.hear()
         elif self._is_awaited():
             self._is_stalled = not flow.is_flowing()
         elif not self._is_stalled:

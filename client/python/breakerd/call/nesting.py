@@ -20,7 +20,7 @@ from typing import Protocol, cast
 
 from ..base import forks
 from ..outcome.outcomes import FAILURES, is_ignored_status
-from ..outcome.results import ABANDONED, CANCELLED, IGNORED, TIMEOUT
+from ..outcome.results import ABANDONED, CANCELLED, EXCUSED, IGNORED, TIMEOUT
 from ..permit import NO_PERMIT, UNUSED, Call, Observer, Permit, Scope, covers, enclosing, held, is_related, set_enclosing
 from ..pool.pool import Worker, lock
 from ..pool.slots import HeldSlot
@@ -358,7 +358,7 @@ class SharedPermit:
             self._observer.inner_ended(call)
         with lock[0]:
             self._is_lent = False
-            self._has_inner_failure |= call[0] in FAILURES
+            self._has_inner_failure |= call[0] in FAILURES or call[3] == EXCUSED
             if call[0] != CANCELLED:
                 self._pending = call
                 self._note_outcome(call[0])
@@ -376,7 +376,7 @@ class SharedPermit:
             self._observer.inner_ended(call)
         with lock[0]:
             self._separate_calls -= 1
-            self._has_inner_failure |= call[0] in FAILURES
+            self._has_inner_failure |= call[0] in FAILURES or call[3] == EXCUSED
         _settle(permit, call)
 
 

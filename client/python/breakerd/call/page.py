@@ -89,6 +89,7 @@ class Turn:
         "is_attentive",
         "moment",
         "past",
+        "queued",
         "resting",
         "tally",
         "word",
@@ -108,6 +109,7 @@ class Turn:
         self.moment = Moment()
         self.past: list[Moment] = []  # Earlier moments with calls still in flight.
         self.resting = Moment()  # For unfinished calls that are not waiting for the service.
+        self.queued = Moment()  # For those that wait for a connection of their HTTP client's pool.
         self.began_at = monotonic_ns()  # When the present moment began.
 
     @classmethod
@@ -130,7 +132,7 @@ class Turn:
 
     def is_used(self) -> bool:
         """Returns whether any call is unfinished or unreported."""
-        return bool(calls_of([self.moment, self.resting, *self.past]) or self.begun or self.ended)
+        return bool(calls_of([self.moment, self.resting, self.queued, *self.past]) or self.begun or self.ended)
 
     def pass_time(self) -> None:
         """Starts a new moment periodically, to track how long calls have been in flight."""
@@ -243,6 +245,15 @@ class PagePermit(Permit):
             if turn.tally.has_left:
                 turn.tally.stir()
 
+    def _set_queued(self, is_queued: bool) -> None:
+        turn, moment = self._turn, self._moment
+        if is_queued and isinstance(moment, Moment) and moment is not turn.resting:
+            self._moment = turn.queued
+        elif not is_queued and moment is turn.queued:
+            self._moment = turn.moment
+            if turn.tally.has_left:
+                turn.tally.stir()
+
     def _wait(self) -> None:
         self._set_resting(False)
         if isinstance(self._moment, Moment):
@@ -347,6 +358,11 @@ class Tally:
     def under_way(self) -> int:
         """Returns the number of calls in flight."""
         return sum(turn.under_way() for turn in tuple(self._turns))
+
+    def queued_in_silence(self) -> int:
+        """Returns the number of queued calls if their service is silent. They are in flight while any other call is."""
+        queued, service = calls_of([turn.queued for turn in tuple(self._turns)]), self.service()
+        return queued if queued and service and service.own_queue.is_silent() else 0
 
     def is_done(self) -> bool:
         """Returns whether it has left the page, and has nothing more to report."""

@@ -90,6 +90,8 @@ class Reading(Flow):
         self.reader = None
         self.hear()
         self._permit._set_resting(True)
+        if service := self._permit._service():
+            service.own_queue.hear()
 
     __enter__ = resume
 

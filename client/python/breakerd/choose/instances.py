@@ -11,7 +11,7 @@ from ..base.names import instance_name, is_abridged
 from ..base.wire import CALL_US_MAX
 from ..call.attempt_scope import LOSSES, OVERTAKEN
 from ..outcome.outcomes import FAILURES
-from ..outcome.results import ABANDONED, CANCELLED, SERVICE
+from ..outcome.results import ABANDONED, CANCELLED, EXCUSED, SERVICE
 from ..permit import Call
 from .weights import Subscription
 
@@ -131,7 +131,10 @@ class InstanceCall:
 
     def inner_ended(self, call: Call) -> None:
         """Reports each failure of an inner guard, because any other would count towards a trip of the service."""
-        if call[0] in FAILURES:
+        if call[3] == EXCUSED:
+            self.set_resting(True)
+            self._has_failed = True
+        elif call[0] in FAILURES:
             self.set_resting(True)
             self._record(call)
         elif call[0] != CANCELLED:

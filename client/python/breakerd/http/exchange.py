@@ -6,6 +6,7 @@ import functools
 import math
 from collections.abc import AsyncIterable, AsyncIterator, Callable, Iterable, Iterator
 from contextlib import AbstractContextManager, nullcontext
+from contextvars import ContextVar
 from time import monotonic, monotonic_ns
 from typing import Any, TypeVar
 
@@ -13,10 +14,12 @@ from ..base import mistakes
 from ..base.names import is_well_formed
 from ..base.proxy import Proxy, proxy_class
 from ..call.backoff import backing_off
+from ..call.own_queue import OwnQueue
 from ..call.reading import Flow, Reading
 from ..call.streams import KnownStream
 from ..client import Client
-from ..outcome.outcomes import NOT_MADE, is_interruption, is_stream, is_stream_type
+from ..outcome.outcomes import NOT_MADE, POOL_TIMED_OUT, is_interruption, is_stream, is_stream_type, of_error
+from ..outcome.results import ABANDONED, EXCUSED, TIMEOUT
 from ..permit import Permit
 from ..rejected import Rejected
 from ..service import Service
@@ -29,17 +32,24 @@ TIMEOUT_MIN = 0.001  # Seconds. Zero would make a socket non-blocking.
 
 
 class Exchange:
-    """An allowed request. The errors and the time of an upload's source are the caller's."""
+    """An allowed request. The errors and the time of an upload's source are the caller's, and so is a wait for its pool."""
 
     deadline = math.inf  # That of a synchronous second attempt, by `monotonic`.
     judge_link: Callable[[int, str | None, int], None] | None = None  # Set if the connection is balanced.
+    _queue = OwnQueue()  # That of the requests without a service.
 
     def __init__(self, permit: Permit, request: Any) -> None:
         self.begin(permit, request)
 
     def begin(self, permit: Permit, request: Any) -> None:
         """Starts an attempt to send the request."""
+        self._queue.sent.discard(id(self))
         self.permit = permit
+        if service := permit._service():
+            self._queue = service.own_queue
+        self.has_lost_idle_connection = False  # Whether it was reset or closed before any byte of the response.
+        self._queued_since: int | None = None
+        self._queued_ns = 0
         self._stream = KnownStream(self.permit) if is_stream_type(request.headers.get("accept")) else None
         self._upload = Flow()
         self._is_uploading = False
@@ -52,6 +62,27 @@ class Exchange:
             policy = min(policy or math.inf, max(self.deadline - monotonic(), TIMEOUT_MIN))
         is_longer = policy is not None and (seconds is None or (isinstance(seconds, (int, float)) and seconds > policy))
         return policy if is_longer else seconds
+
+    def enter_queue(self) -> None:
+        """The request may have to wait for a connection of the client's pool."""
+        if self._queued_since is None:
+            self._queued_since = monotonic_ns()
+            self._queue.sent.discard(id(self))
+            self.permit._set_queued(True)
+
+    def leave_queue(self) -> bool:
+        """The request has got a connection, or may open one. Returns False if it had already left."""
+        since, self._queued_since = self._queued_since, None
+        if since is None:
+            return False
+        waited = monotonic_ns() - since
+        self._queued_ns += waited
+        if self.permit._began is not None:
+            self.permit._began += waited
+        self.permit._set_queued(False)
+        if self._awaits_response():
+            self._queue.sent.add(id(self))
+        return True
 
     def watch(self, source: object) -> Any:
         """Returns a proxy for the file or iterable that is uploaded."""
@@ -84,7 +115,25 @@ class Exchange:
         self._leave_source(False)
 
     def fail(self, error: BaseException) -> None:
-        """Ends a call without a response. Transports raise plain built-in errors only for invalid arguments."""
+        """Ends a call without a response."""
+        self._queue.sent.discard(id(self))
+        if self._queued_since is not None and (is_interruption(error) or of_error(error)[0] == TIMEOUT):
+            self._fail_in_queue(error, (monotonic_ns() - self._queued_since) / 1e9)
+        elif self.has_lost_idle_connection and self._in_source_since is None:
+            self.permit._fail(error, (*of_error(error)[:2], EXCUSED))
+        else:
+            self._fail(error)
+
+    def _fail_in_queue(self, error: BaseException, waited: float) -> None:
+        """The wait counts only if it was for calls to which this service gives no answer."""
+        is_timeout = of_error(error)[0] == TIMEOUT
+        if self._queue.sent and self._queue.is_silent(waited):
+            self.permit._fail(error, POOL_TIMED_OUT if is_timeout else NOT_MADE)
+        else:
+            self.permit._fail(error, (*POOL_TIMED_OUT[:2], EXCUSED) if is_timeout else (ABANDONED, None, EXCUSED))
+
+    def _fail(self, error: BaseException) -> None:
+        """Transports raise plain built-in errors only for invalid arguments."""
         has_left = self._is_uploading and is_interruption(error)
         is_invalid = type(error) in (TypeError, ValueError, UnicodeEncodeError)
         if self._in_source_since is not None or is_invalid or (has_left and self._upload.is_flowing()):
@@ -94,6 +143,9 @@ class Exchange:
 
     def respond(self, status: int, headers: object) -> Reading:
         """Continues the call with its response."""
+        self.leave_queue()
+        self._queue.sent.discard(id(self))
+        self._queue.hear()
         if self._stream is not None and status < 300:
             self._stream.respond()
         if 200 <= status < 300 and is_stream(status, headers) and (service := self.permit._service()):
@@ -101,6 +153,8 @@ class Exchange:
         return (Redirect if is_redirect(status, headers) else Reading).of_status(self.permit, status, headers)
 
     def _enter_source(self) -> None:
+        if self._is_uploading:
+            self._queue.hear()
         self._upload.hear()
         self._in_source_since = monotonic_ns()
         self.permit._set_resting(True)
@@ -114,7 +168,11 @@ class Exchange:
         """The call waits for the service again. The time since that `monotonic_ns` reading was the caller's."""
         if self.permit._began is not None and since is not None:
             self.permit._began += monotonic_ns() - since
-        self.permit._set_resting(self._stream is not None and not self._stream.is_prompt)
+        self.permit._set_resting(not self._awaits_response())
+
+    def _awaits_response(self) -> bool:
+        """A known stream may be a quiet subscription."""
+        return self._stream is None or self._stream.is_prompt
 
 
 class Source(Proxy):
@@ -202,3 +260,7 @@ def _service(
             client._count(unguarded=1)
             return None
         return named(host)
+
+
+# The request that the running code sends, for the hooks in its client's pool.
+sending: ContextVar[Exchange | None] = ContextVar("breakerd_sending", default=None)

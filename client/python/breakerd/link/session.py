@@ -717,7 +717,8 @@ class Session:
                 entries += [self._entry(path, call, repeat) for call, repeat in outcomes if self._tells(call)]
             if granted or rejected:
                 self.count(by_page=granted + rejected, granted=granted, rejected=rejected)
-            under_way = min(sum(tally.under_way() for tally in tallies), UNDER_WAY_MAX)
+            if under_way := sum(tally.under_way() for tally in tallies):
+                under_way = min(under_way + sum(tally.queued_in_silence() for tally in tallies), UNDER_WAY_MAX)
             if granted or rejected or under_way != self._under_way.get(path, 0):
                 self._under_way[path] = under_way
                 used.append((pack("tnnn", path, granted, rejected, under_way), 0))
