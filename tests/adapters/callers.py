@@ -1,8 +1,8 @@
 """Controls a caller: a small program that sends requests with one HTTP client, with or without its adapter.
 
 A caller reads one command a line: a number, a verb, and options of the form `name=value`, separated by spaces. It runs its
-commands concurrently, and answers each with a line that begins with the same number. It exits at the end of its input. Times are
-in milliseconds. It finds the agent in `BREAKERD_SOCKET`, and the server's certificate in `SSL_CERT_FILE`.
+commands concurrently, and answers each with a line that begins with the same number. It exits at the end of its input. Times
+are in milliseconds. It finds the agent in `BREAKERD_SOCKET`, and the server's certificate in `SSL_CERT_FILE`.
 
 `open` creates an HTTP client with a breakerd client of its own, and answers `ok`. It follows redirects, keeps up to 100 idle
 connections, and retries only as it does by default.
@@ -57,7 +57,9 @@ class Caller:
     async def start(cls, command: list[str], environment: dict[str, str], log: Path) -> "Caller":
         pipe = asyncio.subprocess.PIPE
         with log.open("wb") as errors:
-            return cls(await asyncio.create_subprocess_exec(*command, env=environment, stdin=pipe, stdout=pipe, stderr=errors), log)
+            return cls(
+                await asyncio.create_subprocess_exec(*command, env=environment, stdin=pipe, stdout=pipe, stderr=errors), log
+            )
 
     async def ask(self, verb: str, **options: object) -> tuple[str, list[str]]:
         """Returns the command's number, and the words of its answer. Options that are None are left out."""

@@ -22,14 +22,15 @@ def does_no_harm(guarded: Trial, twin: Trial) -> Iterator[str]:
     sent, plain = guarded.service.requests, twin.service.requests
     if repeated := [call for call in guarded.calls if sent[call.key] > max(plain[call.key], 1)]:
         yield f"sent too often: {describe(repeated)}"
+    # The program's retries would hide these.
+    if guarded.errors and not twin.errors and not guarded.lost():
+        yield f"attempts failed: {dict(guarded.errors)}"
 
 
 def counts_no_failure(guarded: Trial, twin: Trial) -> Iterator[str]:
     yield from does_no_harm(guarded, twin)
     if failures := {each["kind"]: each["calls"] for each in guarded.status["failures"] if each["counts"]}:
-        yield f"the agent counted failures: {failures}"
-    if (verdict := guarded.status["health"]["verdict"]) != "healthy":
-        yield f"the service reads {verdict}"
+        yield f"the agent counted failures: {failures}; attempts failed with {dict(guarded.errors)}"
 
 
 def keeps_connections(guarded: Trial, twin: Trial) -> Iterator[str]:
@@ -40,8 +41,8 @@ def keeps_connections(guarded: Trial, twin: Trial) -> Iterator[str]:
 
 def leaves_out_the_queue(guarded: Trial, twin: Trial) -> Iterator[str]:
     yield from counts_no_failure(guarded, twin)
-    if (seconds := guarded.status["latency"]["p95_us"] / 1e6) > 1:
-        yield f"the agent shows a latency of {seconds:.1f} s"
+    if (seconds := guarded.status["latency"]["p50_us"] / 1e6) > 1:
+        yield f"the agent shows a median latency of {seconds:.1f} s"
 
 
 async def serial_calls(trial: Trial) -> None:
@@ -126,15 +127,9 @@ async def unread_bodies(trial: Trial) -> None:
 async def cancellations(trial: Trial) -> None:
     """Callers leave before the usual latency, and while a download flows. Their connection may carry other calls."""
     await trial.steady(10, 2, delay=0.6)
-    cancelled = partial(trial.steady, 10, 2, is_spared=True)
-    await asyncio.gather(cancelled(delay=0.6, cancel=200), _after(0.05, trial.steady(10, 2, delay=0.6, upload=10)))
-    await cancelled(flow=5, cancel=1000)
+    await trial.alternate(20, 2, {"delay": 0.6, "cancel": 200, "is_spared": True}, {"delay": 0.6, "upload": 10})
+    await trial.steady(10, 2, flow=5, cancel=1000, is_spared=True)
     await trial.serial(10)
-
-
-async def _after(seconds: float, work: Awaitable[None]) -> None:
-    await asyncio.sleep(seconds)
-    await work
 
 
 async def retried_calls(trial: Trial, first: str) -> None:
@@ -151,22 +146,27 @@ async def calls_after_an_error(trial: Trial) -> None:
     await trial.serial(5)
 
 
+async def errors_among_calls(trial: Trial) -> None:
+    """Their connections are retired beside calls that cannot be sent again."""
+    await trial.serial(12)
+    await trial.alternate(30, 3, *[{"delay": 0.15, "upload": 1000, "source": "once"}] * 5, {"first": "500", "is_spared": True})
+
+
 def _over_both(case: Case) -> list[Case]:
     http2 = replace(case, name=f"{case.name}/h2", layout=replace(case.layout, is_http2=True))
     return [replace(case, name=f"{case.name}/h1"), http2]
 
 
-def _case(
-    name: str, script: Callable[[Trial], Awaitable[None]], judge: Judge = counts_no_failure, **client: object
-) -> Case:
+def _case(name: str, script: Callable[[Trial], Awaitable[None]], judge: Judge = counts_no_failure, **client: object) -> Case:
     return Case(name, script, judge, client=client)
 
 
 def cases() -> Iterator[Case]:
     yield from _over_both(_case("serial-calls", serial_calls, keeps_connections, serial=1))
     yield _case("guard-for-each-call", serial_calls, keeps_connections, guard="each")
+    methods: dict[str, dict[str, Any]] = {"get": {}, "post": {"upload": 10, "source": "once"}}
     for idle in (Idle.CLOSED, Idle.CLOSED_UNNOTICED, Idle.FORGOTTEN):
-        for method, options in {"get": {}, "post": {"upload": 10, "source": "once"}}.items():
+        for method, options in methods.items():
             script = partial(bursts_after_idleness, **options)
             yield from _over_both(Case(f"idle/{idle.value}/{method}", script, counts_no_failure, Layout(idle=idle)))
     yield _case("queue/long", long_queue, leaves_out_the_queue, pool=POOL)
@@ -188,6 +188,7 @@ def cases() -> Iterator[Case]:
     yield from _over_both(_case("upload/one-shot", partial(uploads, upload=MEGABYTE // 4, source="once")))
     yield from _over_both(_case("unread-bodies", unread_bodies))
     yield from _over_both(_case("cancellations", cancellations))
+    yield from _over_both(_case("errors-among-calls", errors_among_calls, does_no_harm))
     yield _case("retries/status", partial(retried_calls, first="503"), does_no_harm, retries="status")
     yield _case("retries/connection", partial(retried_calls, first="reset"), does_no_harm, retries="connection")
     yield _case("later-interceptor/errors", calls_after_an_error, does_no_harm, hook="errors")

@@ -27,7 +27,7 @@ GATE_ADAPTERS = ["requests", "httpx-async", "aiohttp", "fetch-26", "agent-20", "
 GATE_CASES = [
     *("idle/forgotten/post/*", "idle/closed-unnoticed/get/h1", "queue/long", "queue/behind-another-service/timing-out"),
     *("slow-handshakes/h1", "addresses/rotating/h1", "redirects/h1", "upload/one-shot/*", "unread-bodies/h1"),
-    *("cancellations/h2", "retries/*", "later-interceptor/*", "guard-for-each-call"),
+    *("cancellations/h2", "errors-among-calls/*", "forced-open/h1", "retries/*", "later-interceptor/*", "guard-for-each-call"),
     *("sick-pod/500/one-address/serial/h1", "sick-pod/429/four-addresses/serial/h2"),
     *("sick-pod/hangs/four-addresses/overlapping/h2", "sick-pod/refuses/four-addresses/serial/h1"),
     *("sick-pod/silent/four-addresses/serial/h1", "hang-behind-a-small-pool", "resets-under-load/one-shot/h1"),
@@ -89,8 +89,12 @@ async def run_all(stage: Stage, runs: list[Run], rows: list[known.Row], jobs: in
     """Returns the differences from the table."""
     room, results, differences = asyncio.Semaphore(jobs), Counter[Result](), list[str]()
 
+    # The trials of an adapter share its caller, and would delay each other.
+    names = {run.adapter.name for run in runs}
+    room_in_caller = {name: asyncio.Semaphore(max(2, jobs // len(names))) for name in names}
+
     async def check(run: Run) -> None:
-        async with room:
+        async with room_in_caller[run.adapter.name], room:
             try:
                 result, details = await compare(stage, run)
             except Exception as error:
@@ -98,7 +102,9 @@ async def run_all(stage: Stage, runs: list[Run], rows: list[known.Row], jobs: in
                 return
         results[result] += 1
         print(f"[{results.total()}/{len(runs)}] {run}: {result.value}{details and ': '}{details}", flush=True)
-        differences.extend(f"{run}: {each}: {details}" for each in known.differences(rows, run.case.name, run.adapter.name, result))
+        differences.extend(
+            f"{run}: {each}: {details}" for each in known.differences(rows, run.case.name, run.adapter.name, result)
+        )
 
     await asyncio.gather(*map(check, runs))
     print(", ".join(f"{result.value}: {results[result]}" for result in Result))
@@ -121,7 +127,7 @@ if __name__ == "__main__":
     parser = argparse.ArgumentParser(prog="tests/http-adapters", description=__doc__)
     parser.add_argument("cases", nargs="*", default=["*"], help="patterns such as 'idle/*', or gate")
     parser.add_argument("--adapters", help="comma-separated patterns such as 'okhttp-*,go'")
-    parser.add_argument("--jobs", type=int, default=16, help="the cases that run at once")
+    parser.add_argument("--jobs", type=int, default=18, help="the cases that run at once")
     parser.add_argument("--built", type=Path, required=True, help=argparse.SUPPRESS)
     parser.add_argument("--programs", type=Path, required=True, help=argparse.SUPPRESS)
     # It warns of each write to a connection that a case has cut.

@@ -175,7 +175,11 @@ class Connection:
     def _rest(self) -> None:
         self._idle_since = time.monotonic()
         if self._layout.idle is Idle.CLOSED:
-            asyncio.get_running_loop().call_later(IDLE_LIMIT + 0.01, lambda: self._has_expired() and self.close())
+            asyncio.get_running_loop().call_later(IDLE_LIMIT + 0.01, self._close_if_expired)
+
+    def _close_if_expired(self) -> None:
+        if self._has_expired():
+            self.close()
 
     def _has_expired(self) -> bool:
         is_idle = self._in_flight == 0 and time.monotonic() - self._idle_since >= IDLE_LIMIT

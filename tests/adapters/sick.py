@@ -1,10 +1,9 @@
-"""The cases of a sick service. Each has a bound on what the adapter may lose. The twin shows what the fault costs without it."""
+"""The cases of a sick service. Each bounds what the adapter may lose, and the twin shows what the fault costs without it."""
 
 import asyncio
 import itertools
 from collections.abc import Iterator
 from functools import partial
-from typing import Any
 
 from pods import Fault, Layout
 from trial import Case, Trial, describe
@@ -18,6 +17,7 @@ SMALL_POOL, WAITING_MAX = 5, 100
 SERIAL_MAX, QUICK_MAX, UNANSWERED_MAX = 3, 12, 30
 # The same afterwards, of 20 or 30 calls. A test of the pod costs one, and a new connection can meet it again.
 LATER_MAX = 3
+BOTH = (False, True)
 
 
 def within(bounds: dict[str, int], guarded: Trial, _twin: Trial) -> Iterator[str]:
@@ -35,7 +35,7 @@ async def sick_pod(trial: Trial, fault: Fault, *, overlaps: bool) -> None:
     trial.service.set_fault(trial.service.busiest_pod(), fault)
     trial.phase = "leaving"
     if overlaps:
-        leaving = await trial.start_steadily(RATE, 6, delay=LATENCY, timeout=TIMEOUT)
+        leaving = await trial.start_steadily(RATE, 6, {"delay": LATENCY, "timeout": TIMEOUT})
         trial.phase = "later"
         await asyncio.gather(leaving, trial.steady(RATE, 3, delay=LATENCY, timeout=TIMEOUT))
     else:
@@ -61,11 +61,21 @@ async def sick_pod_after_outage(trial: Trial, outage: Fault) -> None:
     await sick_pod(trial, Fault.ERRORS, overlaps=False)
 
 
+async def forced_open_pod(trial: Trial) -> None:
+    """An operator takes the pod in use out, and stops it soon afterwards."""
+    await trial.serial(12)
+    await trial.force_open(pod := trial.service.busiest_pod())
+    await trial.serial(20)
+    trial.service.set_fault(pod, Fault.ERRORS)
+    trial.phase = "later"
+    await trial.serial(20)
+
+
 async def lost_address(trial: Trial) -> None:
     """The last address is silent from the start, and each call needs a new connection. The plain client may never dial it."""
     trial.service.set_fault(trial.service.pods[-1], Fault.SILENT)
     trial.phase = "leaving"
-    leaving = await trial.start_steadily(RATE, 10, timeout=TIMEOUT)
+    leaving = await trial.start_steadily(RATE, 10, {"timeout": TIMEOUT})
     trial.phase = "later"
     await asyncio.gather(leaving, trial.steady(RATE, 10, timeout=TIMEOUT))
 
@@ -77,7 +87,7 @@ async def hang_behind_a_small_pool(trial: Trial) -> None:
     trial.phase, trial.most_waiting = "hang", 0
     for pod in service.pods:
         service.set_fault(pod, Fault.HANGS)
-    hanging = await trial.start_steadily(20, 10)
+    hanging = await trial.start_steadily(20, 10, {})
     for pod in service.pods:
         service.set_fault(pod, None)
     await hanging
@@ -93,10 +103,10 @@ def frees_its_callers(guarded: Trial, twin: Trial) -> Iterator[str]:
         yield f"{guarded.most_waiting} callers waited at once, against at most {WAITING_MAX}"
 
 
-async def resets_under_load(trial: Trial, **options: Any) -> None:
+async def resets_under_load(trial: Trial, source: str | None) -> None:
     await trial.steady(20, 1)
     trial.service.resets_every, trial.phase = 3, "resets"
-    await trial.steady(20, 8, **options)
+    await trial.steady(20, 8, upload=10, source=source)
 
 
 def shows_the_resets(guarded: Trial, _twin: Trial) -> Iterator[str]:
@@ -110,7 +120,7 @@ def shows_the_resets(guarded: Trial, _twin: Trial) -> Iterator[str]:
 
 def cases() -> Iterator[Case]:
     balancing = partial(Case, needs_balance=True)
-    for fault, has_one_address, is_http2, overlaps in itertools.product(Fault, *[(False, True)] * 3):
+    for fault, has_one_address, is_http2, overlaps in itertools.product(Fault, BOTH, BOTH, BOTH):
         addresses, protocol = "one-address" if has_one_address else "four-addresses", "h2" if is_http2 else "h1"
         is_unanswered = fault in (Fault.HANGS, Fault.SILENT)
         leaving = (UNANSWERED_MAX if is_unanswered else QUICK_MAX) if overlaps else SERIAL_MAX
@@ -124,8 +134,11 @@ def cases() -> Iterator[Case]:
     for outage in (Fault.ERRORS, Fault.HANGS):
         bounds = {"warm-up": 0, "leaving": SERIAL_MAX, "later": LATER_MAX}
         yield balancing(f"after-outage/{outage.value}", partial(sick_pod_after_outage, outage=outage), partial(within, bounds))
+    for is_http2 in BOTH:
+        name, judge = f"forced-open/{'h2' if is_http2 else 'h1'}", partial(within, {"warm-up": 0, "later": 0})
+        yield balancing(name, forced_open_pod, judge, Layout(is_http2=is_http2), {"serial": 1})
     yield balancing("lost-address", lost_address, partial(within, {"later": 8}), Layout(requests_per_connection=1))
     yield Case("hang-behind-a-small-pool", hang_behind_a_small_pool, frees_its_callers, client={"pool": SMALL_POOL})
-    for (body, source), is_http2 in itertools.product({"bytes": {}, "one-shot": {"source": "once"}}.items(), (False, True)):
-        name, script = f"resets-under-load/{body}/{'h2' if is_http2 else 'h1'}", partial(resets_under_load, upload=10, **source)
-        yield Case(name, script, shows_the_resets, Layout(is_http2=is_http2))
+    for (body, source), is_http2 in itertools.product({"bytes": None, "one-shot": "once"}.items(), BOTH):
+        name = f"resets-under-load/{body}/{'h2' if is_http2 else 'h1'}"
+        yield Case(name, partial(resets_under_load, source=source), shows_the_resets, Layout(is_http2=is_http2))

@@ -28,7 +28,6 @@ START_TIMEOUT = 60  # Seconds.
 class Stage:
     def __init__(self, folder: Path, programs: Path, cleanup: AsyncExitStack) -> None:
         self._folder, self._programs, self._cleanup = folder, programs, cleanup
-        self._names, self._ports = Names(), itertools.count(FIRST_PORT)
         self._callers: dict[str, asyncio.Task[Caller]] = {}
         self._environment = {"HOME": str(folder), "PATH": os.environ["PATH"], "BREAKERD_SOCKET": f"{folder}/agent.sock"}
         self._environment |= dict.fromkeys(("SSL_CERT_FILE", "NODE_EXTRA_CA_CERTS"), f"{folder}/cert.pem")
@@ -41,10 +40,10 @@ class Stage:
             f"-subj /CN=pods -addext subjectAltName=DNS:*.{DOMAIN}",
         ):
             subprocess.run(command.split(), cwd=folder, check=True, capture_output=True)
+        self._names, self._ports = Names(), itertools.count(FIRST_PORT)
         self._tls = {is_http2: self._tls_context("h2" if is_http2 else "http/1.1") for is_http2 in (False, True)}
 
     async def start(self) -> None:
-        await asyncio.get_running_loop().create_datagram_endpoint(lambda: self._names, ("127.0.0.1", 53))
         agent = await asyncio.create_subprocess_exec(
             self._programs / "breakerd",
             *(f"--socket={self._environment['BREAKERD_SOCKET']}", "--gossip-listen=off", "--http-listen=off"),
@@ -60,13 +59,8 @@ class Stage:
         caller, port = await self._caller(adapter), next(self._ports)
         client, _ = await caller.ask("open", mode=mode, http2=int(case.layout.is_http2), **case.client)
         service = Service(case.layout, port, self._tls[case.layout.is_http2] if adapter.has_tls else None)
-        host = f"s{port}.{DOMAIN}"
-
-        def publish(addresses: list[str]) -> None:
-            self._names.addresses |= dict.fromkeys((host, f"other-{host}"), addresses)
-
-        publish(service.addresses)
-        trial = Trial(caller, client, service, host, publish)
+        trial = Trial(caller, client, service, f"s{port}.{DOMAIN}", self)
+        trial.publish(service.addresses)
         try:
             yield trial
             await caller.ask("close", client=client)
@@ -74,6 +68,21 @@ class Stage:
                 trial.status = await self._status(trial.name)
         finally:
             service.close()
+
+    def publish(self, host: str, addresses: list[str]) -> None:
+        self._names.addresses[host] = addresses
+
+    async def breakerctl(self, *arguments: str) -> bytes:
+        """Returns its output, or nothing if it fails."""
+        process = await asyncio.create_subprocess_exec(
+            self._programs / "breakerctl",
+            *("--format=json", "--deadline=10s", *arguments),
+            env=self._environment,
+            stdout=subprocess.PIPE,
+            stderr=subprocess.DEVNULL,
+        )
+        output, _ = await process.communicate()
+        return b"" if process.returncode else output
 
     async def _caller(self, adapter: Adapter) -> Caller:
         async def start() -> Caller:
@@ -87,23 +96,12 @@ class Stage:
         return await self._callers[adapter.name]
 
     async def _wait_for_agent(self) -> None:
-        while not await self._breakerctl("status"):  # noqa: ASYNC110 - another process has no event
+        while not await self.breakerctl("status"):  # noqa: ASYNC110 - another process has no event
             await asyncio.sleep(0.1)
 
     async def _status(self, service: str) -> Mapping[str, Any]:
-        status: Mapping[str, Any] = json.loads(await self._breakerctl("status", service))["services"][0]
+        status: Mapping[str, Any] = json.loads(await self.breakerctl("status", service))["services"][0]
         return status
-
-    async def _breakerctl(self, *arguments: str) -> bytes:
-        process = await asyncio.create_subprocess_exec(
-            self._programs / "breakerctl",
-            *("--format=json", "--deadline=10s", *arguments),
-            env=self._environment,
-            stdout=subprocess.PIPE,
-            stderr=subprocess.DEVNULL,
-        )
-        output, _ = await process.communicate()
-        return b"" if process.returncode else output
 
     def _tls_context(self, protocol: str) -> ssl.SSLContext:
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)

@@ -1,15 +1,17 @@
 """One client's run of a case, against a service of its own."""
 
 import asyncio
+import itertools
 import time
+from collections import Counter
 from collections.abc import Awaitable, Callable, Iterator, Mapping
 from dataclasses import dataclass, field
-from typing import Any
+from typing import Any, Protocol
 from urllib.parse import urlencode
 
 import answers
 from callers import Caller
-from pods import Layout, Service
+from pods import Layout, Pod, Service
 
 PATIENT = 30.0  # Seconds, the timeout of a call that is not meant to reach it.
 OPTIONS_OF_SEND = ("upload", "source", "read", "cancel")
@@ -25,19 +27,34 @@ class Call:
     is_spared: bool = False  # Whether the case itself cuts it short, so that the twin may lose it.
 
 
+class Operator(Protocol):
+    def publish(self, host: str, addresses: list[str]) -> None: ...
+    async def breakerctl(self, *arguments: str) -> bytes: ...
+
+
 class Trial:
     """Both trials of a case number their calls alike."""
 
-    def __init__(self, caller: Caller, client: str, service: Service, host: str, publish: Callable[[list[str]], None]) -> None:
-        self._caller, self._client = caller, client
-        self.service, self.publish = service, publish
+    def __init__(self, caller: Caller, client: str, service: Service, host: str, operator: Operator) -> None:
+        self._caller, self._client, self._operator, self._host = caller, client, operator, host
+        self.service = service
         self.name = f"{host}:{service.port}"
-        self.origin, self.other_origin = (f"{'https' if service.tls else 'http'}://{each}{self.name}" for each in ("", "other-"))
+        self.origin, self.other_origin = (
+            f"{'https' if service.tls else 'http'}://{each}{self.name}" for each in ("", "other-")
+        )
         self.calls: list[Call] = []
+        self.errors: Counter[str] = Counter()
         self.phase = "warm-up"
         self.waiting = self.most_waiting = 0
         self.status: Mapping[str, Any] = {}  # The agent's, of the service at the end.
         self.is_over = False  # Set for a twin that would only keep waiting for timeouts.
+
+    def publish(self, addresses: list[str]) -> None:
+        for host in (self._host, f"other-{self._host}"):
+            self._operator.publish(host, addresses)
+
+    async def force_open(self, pod: Pod) -> None:
+        await self._operator.breakerctl("force-open", f"{self.name}/{pod.address}:{self.service.port}", "--for=5m")
 
     def lost(self, *phases: str) -> list[Call]:
         return [call for call in self.calls if not call.is_served and (call.phase in phases or not phases)]
@@ -61,16 +78,19 @@ class Trial:
     async def burst(self, count: int, **options: Any) -> None:
         await asyncio.gather(*[self.call(**options) for _ in range(count)])
 
-    async def start_steadily(self, rate: float, seconds: float, **options: Any) -> Awaitable[object]:
-        """Starts calls whether or not earlier ones have ended. The result waits for them."""
+    async def start_steadily(self, rate: float, seconds: float, *kinds: dict[str, Any]) -> Awaitable[object]:
+        """Starts calls with these options in turn, whether or not earlier ones have ended. The result waits for them."""
         calls = []
-        for _ in range(round(rate * seconds)):
+        for options in itertools.islice(itertools.cycle(kinds), round(rate * seconds)):
             calls.append(self.call(**options))
             await asyncio.sleep(1 / rate)
         return asyncio.gather(*calls)
 
     async def steady(self, rate: float, seconds: float, **options: Any) -> None:
-        await (await self.start_steadily(rate, seconds, **options))
+        await self.alternate(rate, seconds, options)
+
+    async def alternate(self, rate: float, seconds: float, *kinds: dict[str, Any]) -> None:
+        await (await self.start_steadily(rate, seconds, *kinds))
 
     async def _send(self, call: Call, query: answers.Query, sent: dict[str, Any], timeout: float, attempts: int) -> None:
         url, length = f"{self.origin}/?{urlencode(query)}", 0 if "read" in sent else answers.body_length(query)
@@ -83,6 +103,7 @@ class Trial:
             call.answer = " ".join(words) + (" late" if time.monotonic() - began > timeout else "")
             if words[0] != "failed":
                 break
+            self.errors[" ".join(words[1:])[:100]] += 1
         self.waiting -= 1
         call.is_served = call.answer == f"answered 200 {length}"
         if call.is_served and (received := self.service.uploads[call.key]) != call.upload:
