@@ -1,5 +1,7 @@
 package breakerd;
 
+import static breakerd.internal.http.CoreAccess.core;
+
 import java.io.FilterInputStream;
 import java.io.IOException;
 import java.io.InputStream;
@@ -58,7 +60,7 @@ public final class BodyWatch {
     permit.reading();
     try {
       T result = read.run();
-      permit.noteHeard();
+      core().noteHeard(permit);
       if (result instanceof Number count && count.longValue() == -1) {
         end.accept(Outcome.SUCCESS);
       } else if (stream != null && result instanceof Number) {

@@ -1,5 +1,6 @@
 package breakerd;
 
+import breakerd.internal.http.CoreAccess;
 import java.nio.file.Path;
 import java.time.Duration;
 import java.util.Map;
@@ -8,6 +9,10 @@ import java.util.function.Consumer;
 
 /** A connection to the host's agent. Share one between all threads. It needs no running agent. */
 public class BreakerClient implements AutoCloseable {
+  static {
+    CoreAccess.install(new HttpAccess());
+  }
+
   final Agent agent;
 
   private final long maxWaitNanos;

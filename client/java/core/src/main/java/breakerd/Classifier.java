@@ -132,7 +132,7 @@ final class Classifier {
       Outcome decided = cause instanceof RejectedException ? Outcome.CANCELLED : DECIDED.get(cause);
       String type = ErrorRules.codeOf(cause);
       if (decided != null || type.equals("caller_left")) {
-        return Objects.requireNonNullElse(decided, Outcome.CALLERS_ACT);
+        return Objects.requireNonNullElse(decided, Marks.CALLERS_ACT);
       } else if (type.equals("caller_fault") || Guesses.isInvalidRequest(cause)) {
         return Outcome.IGNORED;
       } else if (answer.isEmpty() && ClientErrors.lacksCredentials(cause)) {

@@ -55,6 +55,6 @@ final class Guesses {
     if (tookNanos != 0 && tookNanos < 990_000_000) {
       return Outcome.ABANDONED;
     }
-    return isWrappedAsTimeout ? Outcome.TIMEOUT : tookNanos == 0 ? Outcome.ABANDONED : Outcome.GAVE_UP;
+    return isWrappedAsTimeout ? Outcome.TIMEOUT : tookNanos == 0 ? Outcome.ABANDONED : Marks.GAVE_UP;
   }
 }

@@ -1,5 +1,7 @@
 package breakerd;
 
+import static breakerd.internal.http.CoreAccess.core;
+
 import java.lang.System.Logger.Level;
 import java.net.InetAddress;
 import java.net.InetSocketAddress;
@@ -44,13 +46,13 @@ public final class HttpBalancer {
     Class<?> family = answer.stream().map(HttpBalancer::familyOf).filter(each -> each == upstream.family).findFirst()
         .orElse(familyOf(answer.get(0)));
     Map<String, InetSocketAddress> byName = new LinkedHashMap<>();
-    answer.stream().filter(each -> familyOf(each) == family).forEach(each -> byName.put(Weighing.instanceAt(each), each));
+    answer.stream().filter(each -> familyOf(each) == family).forEach(each -> byName.put(InstanceNames.of(each), each));
     List<String> instances = List.copyOf(byName.keySet());
     upstream.instances = instances;
     if (instances.size() < 2) {
       return answer;
     }
-    call.dialled = new Weighing(call.targetService(), instances).order();
+    call.dialled = core().order(call.targetService(), instances);
     Iterator<String> next = call.dialled.iterator();
     List<InetSocketAddress> ordered = new ArrayList<>(answer);
     ordered.replaceAll(each -> familyOf(each) == family && next.hasNext() ? byName.get(next.next()) : each);
@@ -78,7 +80,7 @@ public final class HttpBalancer {
       isNew = connection == null;
       if (isNew) {
         upstream.family = familyOf(remote);
-        connection = new KeptConnection(upstream, Weighing.instanceAt(remote), System.nanoTime());
+        connection = new KeptConnection(upstream, InstanceNames.of(remote), System.nanoTime());
         connections.put(key, connection);
       }
     }

@@ -1,5 +1,7 @@
 package breakerd;
 
+import static breakerd.internal.http.CoreAccess.core;
+
 import java.io.IOException;
 import java.io.InterruptedIOException;
 import java.lang.ref.Cleaner;
@@ -95,24 +97,24 @@ public final class HttpCall {
   /** Lets the client get a response, and ends the call if it gets none. Meanwhile, this is the {@link #current} call. */
   public <T, E extends Exception> T send(Request<T, E> request) throws IOException, E {
     HttpCall enclosing = CURRENT.get();
-    Permit around = EnclosingGuards.enter(permit);
+    Permit around = core().enter(permit);
     CURRENT.set(this);
     try {
       return request.run();
     } catch (Throwable error) {
       endExchange(Outcome.SUCCESS);
       if (isOfDeadConnection(error)) {
-        counting.noteDeadConnection();
+        core().noteDeadConnection(counting);
       }
       Outcome outcome = target.service().equals(name) ? ofNoResponse(error) : Outcome.SUCCESS;
-      if (counting.excuses(outcome)) {
+      if (core().excuses(counting, outcome)) {
         EXCUSED.add(error);
       }
       permit.report(outcome);
       throw error;
     } finally {
       CURRENT.set(enclosing);
-      EnclosingGuards.enter(around);
+      core().enter(around);
     }
   }
 
@@ -135,18 +137,18 @@ public final class HttpCall {
 
   /** Records that the request waits for a connection of the client's own bounded pool. That is not the service's time. */
   public void awaitConnection() {
-    counting.setStage(Grant.QUEUED);
+    core().awaitConnection(counting);
   }
 
   /** Records that the request waits for the service, which includes resolving its name and connecting. */
   public void awaitService() {
-    counting.setStage(Grant.SENT);
+    core().awaitService(counting);
   }
 
   /** Records the headers of any response. The client may pause before it sends the request again. */
   public void noteResponse() {
-    counting.noteHeard();
-    counting.setStage(Grant.NO_STAGE);
+    core().noteHeard(counting);
+    core().endWait(counting);
   }
 
   /**
@@ -195,7 +197,7 @@ public final class HttpCall {
   }
 
   void reportDialled(int count, Outcome outcome) {
-    dialled.stream().limit(count).forEach(instance -> route().begin(dialled, instance, System.nanoTime()).end(outcome));
+    dialled.stream().limit(count).forEach(instance -> core().begin(route(), dialled, instance, System.nanoTime()).end(outcome));
     dialled = List.of();
   }
 
@@ -211,7 +213,7 @@ public final class HttpCall {
   }
 
   Service targetService() {
-    return client.service(target.service().equals(name) ? counting.serviceName() : target.service());
+    return client.service(target.service().equals(name) ? core().serviceName(counting) : target.service());
   }
 
   /** Apache's client may replace the exception with a copy that has the same stack trace. */
@@ -225,15 +227,15 @@ public final class HttpCall {
   }
 
   Outcome ofConnection(Outcome outcome) {
-    return permit.withoutCallersPart(outcome);
+    return core().withoutCallersPart(permit, outcome);
   }
 
   private void acquire() throws InterruptedIOException {
     Service service = client.service(target.service());
-    Permit enclosing = EnclosingGuards.innermost();
-    boolean isCovered = enclosing != null && enclosing.coversRequestTo(target.authority(), service.agent);
+    Permit enclosing = core().innermost();
+    boolean isCovered = enclosing != null && core().covers(enclosing, target.authority(), service);
     try {
-      permit = isCovered ? new Permit(service, enclosing, enclosing.observer) : service.acquire();
+      permit = isCovered ? core().coveredBy(enclosing, service) : service.acquire();
     } catch (CancellationException interrupted) {
       throw (InterruptedIOException) new InterruptedIOException(interrupted.getMessage()).initCause(interrupted);
     }

@@ -1,5 +1,7 @@
 package breakerd;
 
+import static breakerd.internal.http.CoreAccess.core;
+
 import java.util.List;
 import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.function.UnaryOperator;
@@ -44,7 +46,7 @@ public final class HttpExchange {
     began = nanos;
     call.carry(this);
     if (instances.size() > 1) {
-      attempt = call.route().begin(instances, connection.instance, nanos);
+      attempt = core().begin(call.route(), instances, connection.instance, nanos);
     }
   }
 
@@ -87,7 +89,7 @@ public final class HttpExchange {
   void reuse() {
     isReused = true;
     if (instances.size() > 1) {
-      new Weighing(call.targetService(), instances).outlierWeight(connection.instance)
+      core().outlierWeight(call.targetService(), instances, connection.instance)
           .ifPresent(weight -> connection.leaveOutlier(weight, System.nanoTime()));
     }
   }

@@ -24,12 +24,6 @@ public record Outcome(Result result, String kind, boolean ownFault, Duration ret
   public static final Outcome CANCELLED = of(Result.CANCELLED, "");
   public static final Outcome ABANDONED = of(Result.ABANDONED, "");
 
-  /** Ignored because of the caller's own connection or stream. Only its identity tells it from an answer. */
-  static final Outcome CALLERS_ACT = of(Result.IGNORED, "");
-
-  /** Abandoned at the caller's own deadline, so the fallback runs. Only its identity tells it from a cancellation. */
-  static final Outcome GAVE_UP = of(Result.ABANDONED, "");
-
   /** How a call ended. */
   public enum Result {
     SUCCESS,
@@ -108,12 +102,12 @@ public record Outcome(Result result, String kind, boolean ownFault, Duration ret
   }
 
   boolean isAnswer() {
-    return result == Result.SUCCESS || result == Result.IGNORED && this != CALLERS_ACT;
+    return result == Result.SUCCESS || result == Result.IGNORED && this != Marks.CALLERS_ACT;
   }
 
   /** Returns whether it is an answer such as "forbidden" or "not found", which outdates a cached result. */
   boolean isNegative() {
-    return result == Result.IGNORED && this != CALLERS_ACT && !kind.equals("http_408");
+    return result == Result.IGNORED && this != Marks.CALLERS_ACT && !kind.equals("http_408");
   }
 
   /** Reads Retry-After as seconds or as a date. A date counts from the response's own, because clocks differ. */

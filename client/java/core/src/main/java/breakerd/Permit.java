@@ -410,7 +410,7 @@ public final class Permit {
    * it and run no fallback. If the body had stalled, they count the call as abandoned, and run their fallback.
    */
   public synchronized void blameCaller(Throwable error) {
-    Classifier.decide(error, hasStalled ? Outcome.GAVE_UP : Outcome.CALLERS_ACT);
+    Classifier.decide(error, hasStalled ? Marks.GAVE_UP : Marks.CALLERS_ACT);
   }
 
   /**

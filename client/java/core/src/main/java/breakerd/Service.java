@@ -579,7 +579,7 @@ public final class Service {
 
   static boolean needsFallback(Throwable error) {
     Outcome outcome = Outcome.ofException(error);
-    boolean gaveUp = outcome == Outcome.GAVE_UP || outcome.result() == Outcome.Result.ABANDONED && Classifier.isDropped(error);
+    boolean gaveUp = outcome == Marks.GAVE_UP || outcome.result() == Outcome.Result.ABANDONED && Classifier.isDropped(error);
     boolean isRejected = outcome.result() == Outcome.Result.CANCELLED && Classifier.isRejection(error);
     return error instanceof Exception && (outcome.isFailure() || gaveUp || isRejected) && !Classifier.isControlFlow(error);
   }

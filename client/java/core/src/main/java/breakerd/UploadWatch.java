@@ -1,5 +1,7 @@
 package breakerd;
 
+import static breakerd.internal.http.CoreAccess.core;
+
 import java.io.IOException;
 import java.io.OutputStream;
 
@@ -53,7 +55,7 @@ public final class UploadWatch {
       hasFailed = true;
       throw error;
     }
-    permit.noteHeard();
+    core().noteHeard(permit);
     permit.producing(true);
   }
 

@@ -1,34 +1,15 @@
 package breakerd;
 
-import java.net.Inet6Address;
-import java.net.InetSocketAddress;
 import java.util.ArrayList;
-import java.util.Comparator;
 import java.util.List;
 import java.util.OptionalDouble;
 import java.util.Set;
-import java.util.regex.MatchResult;
-import java.util.regex.Pattern;
 import java.util.stream.IntStream;
 
 /** Applies the weights of a service's instances to the addresses of a host name. */
 record Weighing(Service service, List<String> instances) {
   /** Connections leave an address that has less than this share of the best weight. */
   private static final double FAR_WORSE = 0.25;
-
-  private static final Pattern ZEROS = Pattern.compile("(^|:)0(:0)+(:|$)");
-
-  /** Returns the name that all libraries give to an address. */
-  static String instanceAt(InetSocketAddress address) {
-    String host = address.getAddress().getHostAddress();
-    return (address.getAddress() instanceof Inet6Address ? "[" + compressed(host) + "]" : host) + ":" + address.getPort();
-  }
-
-  private static String compressed(String host) {
-    Comparator<MatchResult> byLength = Comparator.comparingInt(zeros -> zeros.group().replace(":", "").length());
-    return ZEROS.matcher(host).results().max(byLength)
-        .map(zeros -> host.substring(0, zeros.start()) + "::" + host.substring(zeros.end())).orElse(host);
-  }
 
   /** Returns all instances in a random order by weight. Those that are forced open come last. */
   List<String> order() {

@@ -38,7 +38,7 @@ class RetirementTest {
   @Test
   void addressesAreNamedAsInOtherLibraries() {
     for (String host : List.of("10.0.0.5", "[::1]", "[fd00::]", "[fd00:0:0:1::5]", "[fd00::1:0:0:10:5]", "[1:0:2:3:4:5:6:7]")) {
-      assertEquals(host + ":443", Weighing.instanceAt(new InetSocketAddress(host, 443)));
+      assertEquals(host + ":443", InstanceNames.of(new InetSocketAddress(host, 443)));
     }
   }
 
