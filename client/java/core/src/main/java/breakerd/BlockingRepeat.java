@@ -1,6 +1,7 @@
 package breakerd;
 
 import breakerd.RepeatableCall.Second;
+import breakerd.internal.outcome.Classifier;
 
 /** Runs a repeatable call on its caller's thread. It repeats only after a failure that is no timeout. */
 final class BlockingRepeat<T, E extends Throwable> {

@@ -1,5 +1,7 @@
 package breakerd;
 
+import breakerd.internal.base.Reflection;
+import breakerd.internal.outcome.Classifier;
 import java.lang.reflect.Array;
 import java.util.ArrayList;
 import java.util.Collection;

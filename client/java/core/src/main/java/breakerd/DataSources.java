@@ -1,5 +1,6 @@
 package breakerd;
 
+import breakerd.internal.base.Reflection;
 import java.util.Set;
 
 /** Reads the sizes of JDBC connection pools. */

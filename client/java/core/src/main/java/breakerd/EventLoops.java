@@ -1,5 +1,6 @@
 package breakerd;
 
+import breakerd.internal.base.Reflection;
 import java.lang.reflect.Method;
 import java.util.List;
 import java.util.function.Predicate;

@@ -7,6 +7,7 @@ import breakerd.Protocol.Decision;
 import breakerd.Protocol.Line;
 import breakerd.Protocol.Permits;
 import breakerd.Protocol.Progress;
+import breakerd.internal.base.Warning;
 import java.lang.System.Logger.Level;
 import java.util.ArrayDeque;
 import java.util.Map;

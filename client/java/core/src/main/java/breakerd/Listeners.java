@@ -1,5 +1,6 @@
 package breakerd;
 
+import breakerd.internal.base.Warning;
 import java.util.List;
 import java.util.concurrent.CopyOnWriteArrayList;
 import java.util.concurrent.Executor;

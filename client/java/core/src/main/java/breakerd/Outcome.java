@@ -1,5 +1,8 @@
 package breakerd;
 
+import breakerd.internal.outcome.Classifier;
+import breakerd.internal.outcome.IgnoredStatuses;
+import breakerd.internal.outcome.Marks;
 import java.time.Duration;
 import java.time.Instant;
 import java.time.format.DateTimeFormatter;

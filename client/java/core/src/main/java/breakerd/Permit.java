@@ -2,6 +2,10 @@ package breakerd;
 
 import breakerd.Grant.Ended;
 import breakerd.Protocol.Terms;
+import breakerd.internal.base.Warning;
+import breakerd.internal.outcome.Classifier;
+import breakerd.internal.outcome.IgnoredStatuses;
+import breakerd.internal.outcome.Marks;
 import java.lang.System.Logger.Level;
 import java.time.Duration;
 import java.util.Objects;

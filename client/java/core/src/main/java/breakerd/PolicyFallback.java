@@ -3,6 +3,7 @@ package breakerd;
 import breakerd.Answer.Source;
 import breakerd.FallbackStore.Entry;
 import breakerd.FallbackStore.Rule;
+import breakerd.internal.base.Warning;
 import java.lang.System.Logger.Level;
 import java.time.Duration;
 import java.util.Objects;

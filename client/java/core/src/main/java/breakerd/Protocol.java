@@ -1,5 +1,6 @@
 package breakerd;
 
+import breakerd.internal.outcome.IgnoredStatuses;
 import java.io.IOException;
 import java.io.Serializable;
 import java.nio.charset.StandardCharsets;

@@ -1,5 +1,6 @@
 package breakerd;
 
+import breakerd.internal.outcome.Classifier;
 import java.net.ConnectException;
 import java.time.Duration;
 import java.util.Optional;

@@ -1,5 +1,6 @@
 package breakerd;
 
+import breakerd.internal.outcome.Classifier;
 import java.time.Duration;
 import java.util.concurrent.ThreadLocalRandom;
 import java.util.concurrent.TimeUnit;

@@ -1,5 +1,6 @@
 package breakerd;
 
+import breakerd.internal.base.Reflection;
 import java.util.Set;
 import java.util.function.IntSupplier;
 

@@ -1,5 +1,8 @@
 package breakerd;
 
+import breakerd.internal.base.Warning;
+import breakerd.internal.outcome.Classifier;
+import breakerd.internal.outcome.Marks;
 import java.nio.charset.StandardCharsets;
 import java.time.Duration;
 import java.util.List;

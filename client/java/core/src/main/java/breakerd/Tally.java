@@ -7,6 +7,7 @@ import breakerd.Protocol.Line;
 import breakerd.Protocol.Mode;
 import breakerd.Protocol.Rejection;
 import breakerd.Protocol.Terms;
+import breakerd.internal.outcome.ClientErrors;
 import java.util.Arrays;
 import java.util.Locale;
 import java.util.concurrent.CompletableFuture;

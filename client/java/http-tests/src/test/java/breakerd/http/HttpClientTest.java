@@ -6,11 +6,11 @@ import static org.junit.jupiter.api.Assertions.assertInstanceOf;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
-import breakerd.HttpCall;
 import breakerd.http.Caller.Mode;
 import breakerd.http.Caller.Reply;
 import breakerd.http.Caller.Settings;
 import breakerd.httpclient5.HttpClientBreaker;
+import breakerd.internal.http.HttpCall;
 import breakerd.spring.BreakerInterceptor;
 import java.io.IOException;
 import java.io.InputStream;

@@ -1,8 +1,8 @@
 package breakerd.httpclient5;
 
-import breakerd.HttpBalancer;
-import breakerd.HttpCall;
-import breakerd.HttpExchange;
+import breakerd.internal.http.HttpBalancer;
+import breakerd.internal.http.HttpCall;
+import breakerd.internal.http.HttpExchange;
 import java.io.IOException;
 import java.net.InetSocketAddress;
 import java.util.Optional;

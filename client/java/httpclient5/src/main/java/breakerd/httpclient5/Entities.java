@@ -1,8 +1,8 @@
 package breakerd.httpclient5;
 
-import breakerd.BodyWatch;
-import breakerd.HttpCall;
-import breakerd.UploadWatch;
+import breakerd.internal.http.BodyWatch;
+import breakerd.internal.http.HttpCall;
+import breakerd.internal.http.UploadWatch;
 import java.io.IOException;
 import java.io.InputStream;
 import java.io.OutputStream;

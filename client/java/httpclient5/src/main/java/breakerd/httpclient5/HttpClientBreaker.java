@@ -1,11 +1,11 @@
 package breakerd.httpclient5;
 
 import breakerd.BreakerClient;
-import breakerd.HttpBalancer;
-import breakerd.HttpCall;
-import breakerd.HttpTarget;
 import breakerd.Outcome;
 import breakerd.RejectedException;
+import breakerd.internal.http.HttpBalancer;
+import breakerd.internal.http.HttpCall;
+import breakerd.internal.http.HttpTarget;
 import java.io.IOException;
 import java.util.function.Function;
 import org.apache.hc.client5.http.DnsResolver;

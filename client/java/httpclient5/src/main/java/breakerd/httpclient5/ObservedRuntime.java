@@ -1,6 +1,6 @@
 package breakerd.httpclient5;
 
-import breakerd.HttpCall;
+import breakerd.internal.http.HttpCall;
 import java.io.IOException;
 import java.lang.reflect.InvocationHandler;
 import java.lang.reflect.InvocationTargetException;

@@ -1,6 +1,6 @@
 package breakerd.httpclient5;
 
-import breakerd.HttpBalancer;
+import breakerd.internal.http.HttpBalancer;
 import java.net.InetAddress;
 import java.net.InetSocketAddress;
 import java.net.UnknownHostException;

@@ -1,8 +1,8 @@
 package breakerd.okhttp;
 
-import breakerd.BodyWatch;
-import breakerd.HttpCall;
-import breakerd.UploadWatch;
+import breakerd.internal.http.BodyWatch;
+import breakerd.internal.http.HttpCall;
+import breakerd.internal.http.UploadWatch;
 import java.io.IOException;
 import java.util.concurrent.atomic.AtomicBoolean;
 import okhttp3.Interceptor.Chain;

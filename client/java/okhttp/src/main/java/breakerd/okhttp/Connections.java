@@ -1,8 +1,8 @@
 package breakerd.okhttp;
 
-import breakerd.HttpBalancer;
-import breakerd.HttpCall;
-import breakerd.HttpExchange;
+import breakerd.internal.http.HttpBalancer;
+import breakerd.internal.http.HttpCall;
+import breakerd.internal.http.HttpExchange;
 import java.io.IOException;
 import java.lang.System.Logger.Level;
 import java.net.InetAddress;

@@ -1,6 +1,6 @@
 package breakerd.okhttp;
 
-import breakerd.HttpCall;
+import breakerd.internal.http.HttpCall;
 import java.io.IOException;
 import java.net.ProtocolException;
 import java.util.Collections;

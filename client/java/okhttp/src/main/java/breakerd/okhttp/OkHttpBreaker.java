@@ -1,10 +1,10 @@
 package breakerd.okhttp;
 
 import breakerd.BreakerClient;
-import breakerd.HttpCall;
-import breakerd.HttpTarget;
 import breakerd.Outcome;
 import breakerd.RejectedException;
+import breakerd.internal.http.HttpCall;
+import breakerd.internal.http.HttpTarget;
 import java.io.IOException;
 import java.net.ConnectException;
 import java.util.function.Function;

@@ -2,10 +2,10 @@ package breakerd.spring;
 
 import breakerd.Action;
 import breakerd.BreakerClient;
-import breakerd.HttpCall;
 import breakerd.Outcome;
 import breakerd.Permit;
 import breakerd.RejectedException;
+import breakerd.internal.http.HttpCall;
 import java.io.IOException;
 import java.io.InterruptedIOException;
 import java.lang.System.Logger.Level;

@@ -1,8 +1,8 @@
 package breakerd.spring;
 
-import breakerd.BodyWatch;
 import breakerd.OpenStream;
 import breakerd.Permit;
+import breakerd.internal.http.BodyWatch;
 import java.io.IOException;
 import java.io.InputStream;
 import java.lang.ref.Cleaner;

@@ -1,7 +1,7 @@
 package breakerd.spring;
 
 import breakerd.Permit;
-import breakerd.UploadWatch;
+import breakerd.internal.http.UploadWatch;
 import java.io.IOException;
 import java.io.OutputStream;
 import org.springframework.http.StreamingHttpOutputMessage.Body;

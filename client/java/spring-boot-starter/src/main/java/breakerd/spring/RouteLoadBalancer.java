@@ -1,11 +1,11 @@
 package breakerd.spring;
 
-import breakerd.HttpCall;
 import breakerd.Outcome;
 import breakerd.Outcome.Result;
 import breakerd.RejectedException;
 import breakerd.Route;
 import breakerd.Service;
+import breakerd.internal.http.HttpCall;
 import java.util.Collections;
 import java.util.IdentityHashMap;
 import java.util.List;

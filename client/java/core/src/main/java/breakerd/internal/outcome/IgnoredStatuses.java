@@ -1,5 +1,6 @@
-package breakerd;
+package breakerd.internal.outcome;
 
+import breakerd.Outcome;
 import java.util.IdentityHashMap;
 import java.util.List;
 import java.util.Map;
@@ -9,17 +10,17 @@ import java.util.stream.IntStream;
  * The outcomes of statuses that count only if a policy lists their number. Applications compare them with
  * {@link Outcome#IGNORED}, so they are equal to it, and only their identity tells the status.
  */
-final class IgnoredStatuses {
+public final class IgnoredStatuses {
   private static final Map<Outcome, String> KINDS = new IdentityHashMap<>();
   private static final List<Outcome> HTTP = IntStream.range(400, 500).mapToObj(code -> add("", "http_" + code)).toList();
   private static final List<Outcome> GRPC = IntStream.rangeClosed(0, 16).mapToObj(code -> add("", "grpc_" + code)).toList();
 
   /** This one shows its kind, because it evicts no cached result. */
-  static final Outcome REQUEST_TIMEOUT = add("http_408", "http_408");
+  public static final Outcome REQUEST_TIMEOUT = add("http_408", "http_408");
 
   private IgnoredStatuses() {}
 
-  static Outcome ofHttp(int status) {
+  public static Outcome ofHttp(int status) {
     return at(HTTP, status - 400);
   }
 
@@ -28,7 +29,7 @@ final class IgnoredStatuses {
   }
 
   /** Returns the kind that the agent gets. It is empty for any other outcome. */
-  static String kindOf(Outcome outcome) {
+  public static String kindOf(Outcome outcome) {
     return KINDS.getOrDefault(outcome, "");
   }
 

@@ -1,5 +1,6 @@
-package breakerd;
+package breakerd.internal.outcome;
 
+import breakerd.Outcome;
 import java.io.IOException;
 import java.util.Arrays;
 import java.util.Map;
@@ -8,7 +9,7 @@ import java.util.regex.Pattern;
 /**
  * Keeps documented results that no type or code can give.
  *
- * @deprecated Do not extend it. Add a type to tests/data/errors.json, or use {@link Service#classify}.
+ * @deprecated Do not extend it. Add a type to tests/data/errors.json, or use {@code Service.classify}.
  */
 @Deprecated
 final class Guesses {

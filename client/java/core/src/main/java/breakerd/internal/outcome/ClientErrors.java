@@ -1,13 +1,15 @@
-package breakerd;
+package breakerd.internal.outcome;
 
+import breakerd.Outcome;
+import breakerd.internal.base.Reflection;
 import java.util.Arrays;
 import java.util.NoSuchElementException;
 import java.util.Set;
 import java.util.regex.Pattern;
 
 /** Recognizes errors that arise in the client before it calls the service. Most have no type of their own. */
-final class ClientErrors {
-  static final Outcome POOL_TIMEOUT = ErrorRules.of("pool_timeout");
+public final class ClientErrors {
+  public static final Outcome POOL_TIMEOUT = ErrorRules.of("pool_timeout");
 
   private static final Set<String> CREDENTIAL_ERRORS = Set.of(
       "software.amazon.awssdk.core.exception.SdkClientException", "com.amazonaws.SdkClientException", "java.io.IOException");

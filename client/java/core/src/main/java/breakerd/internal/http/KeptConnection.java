@@ -1,5 +1,6 @@
-package breakerd;
+package breakerd.internal.http;
 
+import breakerd.Outcome;
 import java.util.concurrent.ThreadLocalRandom;
 import java.util.concurrent.TimeUnit;
 

@@ -1,9 +1,13 @@
-package breakerd;
+package breakerd.internal.outcome;
 
-import static breakerd.Reflection.call;
-import static breakerd.Reflection.get;
+import static breakerd.internal.base.Reflection.call;
+import static breakerd.internal.base.Reflection.get;
 
+import breakerd.Outcome;
 import breakerd.Outcome.Result;
+import breakerd.RejectedException;
+import breakerd.internal.base.Reflection;
+import breakerd.internal.base.Warning;
 import java.io.IOException;
 import java.io.InterruptedIOException;
 import java.lang.annotation.Annotation;
@@ -26,7 +30,7 @@ import java.util.stream.Stream;
 
 /** Classifies results and exceptions. It reads statuses by reflection, so that it depends on no HTTP or gRPC library. */
 @SuppressWarnings("deprecation")
-final class Classifier {
+public final class Classifier {
   private static final int CAUSES_MAX = 10;
   private static final Pattern OWN_FAULTS = Pattern.compile(
       "Too many open files|Cannot assign requested address|Network is (down|unreachable)|No route to host|No buffer space");
@@ -58,13 +62,13 @@ final class Classifier {
 
   private Classifier() {}
 
-  static void decide(Throwable error, Outcome outcome) {
+  public static void decide(Throwable error, Outcome outcome) {
     // The map would otherwise keep an equal exception as its key, and drop the entry with that one.
     DECIDED.remove(error);
     DECIDED.put(error, outcome);
   }
 
-  static boolean isRejection(Throwable error) {
+  public static boolean isRejection(Throwable error) {
     try {
       return causes(error).anyMatch(RejectedException.class::isInstance);
     } catch (RuntimeException | LinkageError unreadable) {
@@ -73,17 +77,17 @@ final class Classifier {
   }
 
   /** Returns whether the exception is an instruction to a framework, such as to requeue a message. */
-  static boolean isControlFlow(Throwable error) {
+  public static boolean isControlFlow(Throwable error) {
     return causes(error).map(ErrorRules::codeOf).anyMatch("control_flow"::equals);
   }
 
   /** Returns whether the HTTP client has abandoned a call whose result the caller still wants. */
-  static boolean isDropped(Throwable error) {
+  public static boolean isDropped(Throwable error) {
     return causes(error).anyMatch(Classifier::isDroppedStream);
   }
 
   /** Returns whether the exception shows that its thread was interrupted, or its request cancelled. */
-  static boolean isInterrupt(Throwable error) {
+  public static boolean isInterrupt(Throwable error) {
     return ofException(error, 0).result() != Result.TIMEOUT
         && causes(error).anyMatch(cause -> cause instanceof InterruptedException || isInterruption(cause));
   }
@@ -92,12 +96,12 @@ final class Classifier {
     return cause instanceof IOException && DROPPED_STREAM.matcher(String.valueOf(cause.getMessage())).find();
   }
 
-  static Stream<Throwable> causes(Throwable error) {
+  public static Stream<Throwable> causes(Throwable error) {
     return Stream.iterate(error, Objects::nonNull, Throwable::getCause).limit(CAUSES_MAX);
   }
 
   /** Classifies a result by its HTTP status, if it is a response. Anything else is a success. */
-  static Outcome ofValue(Object value) {
+  public static Outcome ofValue(Object value) {
     try {
       return isResponse(value) ? ofStatusIn(value, 0).orElse(Outcome.SUCCESS) : Outcome.SUCCESS;
     } catch (RuntimeException | LinkageError problem) {
@@ -105,12 +109,12 @@ final class Classifier {
     }
   }
 
-  static boolean isResponse(Object value) {
+  public static boolean isResponse(Object value) {
     return value != null && IS_RESPONSE.get(value.getClass());
   }
 
   /** Classifies the exception of a call. {@code tookNanos} is zero if the duration is unknown. */
-  static Outcome ofException(Throwable error, long tookNanos) {
+  public static Outcome ofException(Throwable error, long tookNanos) {
     try {
       return ofCauses(causes(error).toList(), tookNanos);
     } catch (RuntimeException | LinkageError problem) {
@@ -280,7 +284,7 @@ final class Classifier {
   }
 
   /** Returns whether a response or an exception has that header, whatever its status and value. */
-  static boolean hasRetryAfter(Object carrier) {
+  public static boolean hasRetryAfter(Object carrier) {
     return header(carrier, "Retry-After") != null;
   }
 

@@ -1,7 +1,9 @@
-package breakerd;
+package breakerd.internal.http;
 
 import static breakerd.internal.http.CoreAccess.core;
 
+import breakerd.Outcome;
+import breakerd.Permit;
 import java.io.IOException;
 import java.io.OutputStream;
 

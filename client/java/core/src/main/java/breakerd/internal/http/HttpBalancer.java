@@ -1,4 +1,4 @@
-package breakerd;
+package breakerd.internal.http;
 
 import static breakerd.internal.http.CoreAccess.core;
 

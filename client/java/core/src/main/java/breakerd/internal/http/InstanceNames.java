@@ -1,4 +1,4 @@
-package breakerd;
+package breakerd.internal.http;
 
 import java.net.Inet6Address;
 import java.net.InetSocketAddress;

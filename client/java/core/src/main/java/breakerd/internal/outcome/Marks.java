@@ -1,14 +1,15 @@
-package breakerd;
+package breakerd.internal.outcome;
 
+import breakerd.Outcome;
 import breakerd.Outcome.Result;
 
 /** Outcomes that are equal to a constant of {@link Outcome}, but whose identity says more. */
-final class Marks {
+public final class Marks {
   /** Ignored because of the caller's own connection or stream. Only its identity tells it from an answer. */
-  static final Outcome CALLERS_ACT = Outcome.of(Result.IGNORED, "");
+  public static final Outcome CALLERS_ACT = Outcome.of(Result.IGNORED, "");
 
   /** Abandoned at the caller's own deadline, so the fallback runs. Only its identity tells it from a cancellation. */
-  static final Outcome GAVE_UP = Outcome.of(Result.ABANDONED, "");
+  public static final Outcome GAVE_UP = Outcome.of(Result.ABANDONED, "");
 
   private Marks() {}
 }

@@ -1,7 +1,11 @@
-package breakerd;
+package breakerd.internal.http;
 
 import static breakerd.internal.http.CoreAccess.core;
 
+import breakerd.Action;
+import breakerd.OpenStream;
+import breakerd.Outcome;
+import breakerd.Permit;
 import java.io.FilterInputStream;
 import java.io.IOException;
 import java.io.InputStream;

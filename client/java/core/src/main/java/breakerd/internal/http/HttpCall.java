@@ -1,7 +1,14 @@
-package breakerd;
+package breakerd.internal.http;
 
 import static breakerd.internal.http.CoreAccess.core;
 
+import breakerd.BreakerClient;
+import breakerd.Outcome;
+import breakerd.Permit;
+import breakerd.RejectedException;
+import breakerd.Route;
+import breakerd.Service;
+import breakerd.internal.outcome.Classifier;
 import java.io.IOException;
 import java.io.InterruptedIOException;
 import java.lang.ref.Cleaner;

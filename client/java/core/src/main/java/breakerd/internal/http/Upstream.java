@@ -1,5 +1,7 @@
-package breakerd;
+package breakerd.internal.http;
 
+import breakerd.Outcome;
+import breakerd.internal.outcome.ClientErrors;
 import java.util.List;
 import java.util.concurrent.TimeUnit;
 

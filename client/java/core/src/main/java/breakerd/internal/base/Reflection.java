@@ -1,4 +1,4 @@
-package breakerd;
+package breakerd.internal.base;
 
 import java.lang.reflect.Method;
 import java.lang.reflect.Modifier;
@@ -11,7 +11,7 @@ import java.util.Optional;
 import java.util.Set;
 
 /** Reads the objects of libraries that this one does not depend on. */
-final class Reflection {
+public final class Reflection {
   private static final ClassValue<Map<String, Method>> METHODS = new ClassValue<>() {
     @Override
     protected Map<String, Method> computeValue(Class<?> type) {
@@ -36,20 +36,20 @@ final class Reflection {
   private Reflection() {}
 
   /** Returns the names of a class and of its supertypes, from the nearest. */
-  static List<String> types(Class<?> type) {
+  public static List<String> types(Class<?> type) {
     return TYPES.get(type);
   }
 
-  static boolean isAny(Object value, Set<String> types) {
+  public static boolean isAny(Object value, Set<String> types) {
     return !Collections.disjoint(types, types(value.getClass()));
   }
 
-  static Object get(Object target, String... names) {
+  public static Object get(Object target, String... names) {
     return call(target, List.of(), names);
   }
 
   /** Calls the first of these methods that exists. Returns null if there is none, or if it fails. */
-  static Object call(Object target, List<String> arguments, String... names) {
+  public static Object call(Object target, List<String> arguments, String... names) {
     for (String name : target == null ? new String[0] : names) {
       Method method = METHODS.get(target.getClass()).get(name + (arguments.isEmpty() ? List.of() : List.of(String.class)));
       if (method != null) {

@@ -1,5 +1,6 @@
-package breakerd;
+package breakerd.internal.http;
 
+import breakerd.internal.base.Warning;
 import java.util.Locale;
 import java.util.Objects;
 import java.util.function.Supplier;

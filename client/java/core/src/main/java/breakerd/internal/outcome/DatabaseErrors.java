@@ -1,5 +1,7 @@
-package breakerd;
+package breakerd.internal.outcome;
 
+import breakerd.Outcome;
+import breakerd.internal.base.Reflection;
 import java.io.IOException;
 import java.util.Locale;
 import java.util.NoSuchElementException;

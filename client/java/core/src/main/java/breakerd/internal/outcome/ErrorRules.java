@@ -1,5 +1,7 @@
-package breakerd;
+package breakerd.internal.outcome;
 
+import breakerd.Outcome;
+import breakerd.internal.base.Reflection;
 import java.util.HashMap;
 import java.util.Map;
 import java.util.Objects;

@@ -1,7 +1,9 @@
-package breakerd;
+package breakerd.internal.outcome;
 
-import static breakerd.Reflection.get;
+import static breakerd.internal.base.Reflection.get;
 
+import breakerd.Outcome;
+import breakerd.internal.base.Reflection;
 import java.util.Collection;
 import java.util.Map;
 import java.util.Optional;

@@ -1,7 +1,9 @@
-package breakerd;
+package breakerd.internal.http;
 
 import static breakerd.internal.http.CoreAccess.core;
 
+import breakerd.Outcome;
+import breakerd.Route;
 import java.util.List;
 import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.function.UnaryOperator;

@@ -1,0 +1,2 @@
+/** Decides how a call has ended, from its result or its exception. */
+package breakerd.internal.outcome;
