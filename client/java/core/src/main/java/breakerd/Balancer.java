@@ -1,6 +1,5 @@
 package breakerd;
 
-import breakerd.Protocol.Line;
 import java.util.concurrent.TimeUnit;
 
 /** What the choices of one service share. Its lock guards all of it but the feed. */

@@ -75,7 +75,7 @@ public class BreakerClient implements AutoCloseable {
    * with an invalid name are allowed, and the client logs the reason.
    */
   public Service service(String name) {
-    return new Service(agent, Protocol.text(name, 256), maxWaitNanos);
+    return new Service(agent, Wire.text(name, 256), maxWaitNanos);
   }
 
   /**

@@ -1,6 +1,5 @@
 package breakerd;
 
-import breakerd.Protocol.Line;
 import java.io.IOException;
 import java.net.StandardProtocolFamily;
 import java.net.UnixDomainSocketAddress;
@@ -110,8 +109,8 @@ final class Connection implements Runnable {
 
   private void serve(SocketChannel channel, Selector selector) throws IOException {
     SelectionKey key = channel.register(selector, SelectionKey.OP_READ);
-    ByteBuffer outgoing = ByteBuffer.wrap(Protocol.helloIn(options.namespace()));
-    String introduction = Protocol.line("caller", Protocol.text(options.serviceName(), 256));
+    ByteBuffer outgoing = ByteBuffer.wrap(Wire.helloIn(options.namespace()));
+    String introduction = Wire.line("caller", Wire.text(options.serviceName(), 256));
     incoming.clear();
     long checked = System.nanoTime();
     for (int silent = 0; !isClosed; ) {
@@ -154,12 +153,12 @@ final class Connection implements Runnable {
     reads++;
     byte[] bytes = incoming.array();
     int start = 0;
-    if (!isGreeted && incoming.position() >= Protocol.HELLO.length()) {
-      if (Protocol.refusalIn(bytes) != null) {
-        throw new IOException(Protocol.refusalIn(bytes));
+    if (!isGreeted && incoming.position() >= Wire.HELLO.length()) {
+      if (Wire.refusalIn(bytes) != null) {
+        throw new IOException(Wire.refusalIn(bytes));
       }
       isGreeted = true;
-      start = Protocol.HELLO.length();
+      start = Wire.HELLO.length();
     }
     for (int end = start; isGreeted && end < incoming.position(); end++) {
       if (bytes[end] == '\n') {

@@ -3,6 +3,7 @@ package breakerd;
 import java.util.HashMap;
 import java.util.LinkedHashMap;
 import java.util.Map;
+import java.util.concurrent.TimeUnit;
 
 /** One service's fallback rule and cached results. Both outlive the connection to the agent. */
 final class FallbackStore {
@@ -29,6 +30,10 @@ final class FallbackStore {
 
   /** A policy's {@code fallback}. Zero selects a limit's default. */
   record Rule(String strategy, long ageMaxNanos, long entriesMax, long bytesMax, String json) {
+    static Rule of(Line line) {
+      return new Rule(line.text(2), TimeUnit.MICROSECONDS.toNanos(line.number(3)), line.number(4), line.number(5), line.text(6));
+    }
+
     Rule {
       entriesMax = entriesMax > 0 ? entriesMax : ENTRIES;
       bytesMax = bytesMax > 0 ? bytesMax : BYTES;

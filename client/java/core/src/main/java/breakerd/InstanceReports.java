@@ -88,7 +88,7 @@ final class InstanceReports {
   }
 
   void reportSecondAttempt(boolean isLate, boolean isSaved) {
-    if (outbox.appendSecondAttempt(Protocol.line("repeated", service, isLate ? "late" : "failed", isSaved ? 1 : 0))) {
+    if (outbox.appendSecondAttempt(Wire.line("repeated", service, isLate ? "late" : "failed", isSaved ? 1 : 0))) {
       enlist();
     }
   }
@@ -128,7 +128,7 @@ final class InstanceReports {
   }
 
   private void reportOverdue(Call call) {
-    call.overdueIn = outbox.appendChoice(Protocol.line("overdue", service, call.instance.name, 1));
+    call.overdueIn = outbox.appendChoice(Wire.line("overdue", service, call.instance.name, 1));
     outbox.sendNow();
   }
 
@@ -150,6 +150,6 @@ final class InstanceReports {
   }
 
   private void append(Instance instance, int calls, boolean wasOverdue, Outcome outcome, long tookNanos) {
-    outbox.appendChoice(Protocol.chosen(service, instance.name, calls, wasOverdue, outcome, tookNanos));
+    outbox.appendChoice(OutcomeLines.chosen(service, instance.name, calls, wasOverdue, outcome, tookNanos));
   }
 }

@@ -4,9 +4,10 @@ import breakerd.Attempt.Allowed;
 import breakerd.Attempt.Refused;
 import breakerd.Attempt.Source;
 import breakerd.Protocol.Decision;
-import breakerd.Protocol.Line;
+import breakerd.Protocol.Limits;
 import breakerd.Protocol.Permits;
 import breakerd.Protocol.Progress;
+import breakerd.Protocol.Rejection;
 import breakerd.internal.base.Warning;
 import java.lang.System.Logger.Level;
 import java.util.ArrayDeque;
@@ -163,7 +164,7 @@ final class Link implements Agent, Connection.Listener {
     } else if (decision != null && decision.allowsAll() && !use.tally.claimConfirmation(false)) {
       Grant grant = use.tally.allowByCopy(decision, use.isTight(), loan);
       return CompletableFuture.completedFuture(new Allowed(grant, false));
-    } else if (target.isSecondAttempt() && isAvailable() && revision < Protocol.WAIT_REVISION) {
+    } else if (target.isSecondAttempt() && isAvailable() && revision < Wire.WAIT_REVISION) {
       RejectedException cause = use.tally.reject("unconfirmed", "this agent would count a refusal as a rejection");
       return CompletableFuture.completedFuture(new Refused(cause, Source.CLIENT));
     }
@@ -188,7 +189,7 @@ final class Link implements Agent, Connection.Listener {
         return new Refused(rejected, rejected.code().equals("local_breaker") ? Source.LOCAL_BREAKER : Source.CLIENT);
       }
       long known = revision;
-      waiter.isCounted = known >= 0 && known < Protocol.WAIT_REVISION;
+      waiter.isCounted = known >= 0 && known < Wire.WAIT_REVISION;
       return new Refused(rejected, waiter.isCounted ? Source.OLDER_AGENT : Source.AGENT);
     }
   }
@@ -311,7 +312,7 @@ final class Link implements Agent, Connection.Listener {
 
   /** Returns null unless the call continues its request, and the agent knows such calls. */
   private Progress progressOf(Service service) {
-    boolean applies = service.continued != null && revision >= Protocol.SCOPE_REVISION && tallies.problem == null;
+    boolean applies = service.continued != null && revision >= Wire.SCOPE_REVISION && tallies.problem == null;
     return applies ? service.continued.progress(service, System.nanoTime()) : null;
   }
 
@@ -379,13 +380,13 @@ final class Link implements Agent, Connection.Listener {
   }
 
   private String ticketOf(HeldSlot loan) {
-    return loan == null || revision < Protocol.HOLD_REVISION ? "" : loan.ticket;
+    return loan == null || revision < Wire.HOLD_REVISION ? "" : loan.ticket;
   }
 
   private Grant grantOrWaive(Gate gate, PoolShare use, HeldSlot loan, Line answer) {
     if (answer.text(0).equals("rejected")) {
-      boolean isFinal = gate == Gate.LIFTED && revision >= Protocol.OWN_REVISION;
-      return !isFinal && gate.waives(answer.rejection(2)) ? use.tally.allowWaived(loan) : grant(use, loan, answer, false);
+      boolean isFinal = gate == Gate.LIFTED && revision >= Wire.OWN_REVISION;
+      return !isFinal && gate.waives(Rejection.of(answer, 2)) ? use.tally.allowWaived(loan) : grant(use, loan, answer, false);
     } else if (!gate.passesTrips()) {
       return grant(use, loan, answer, false);
     }
@@ -410,7 +411,7 @@ final class Link implements Agent, Connection.Listener {
           return withoutWait(use, loan);
         }
         use.tally.recordDrillDelay(1000 * answer.number(1));
-        throw new RejectedException(answer.rejection(2), 1000 * answer.number(1));
+        throw new RejectedException(Rejection.of(answer, 2), 1000 * answer.number(1));
       case "error":
         refusal.log("breakerd does not guard \"" + use.tally.name() + "\": " + answer.text(1));
         return withoutAnswer(use, loan, isAttempt);
@@ -469,7 +470,7 @@ final class Link implements Agent, Connection.Listener {
   /** An older agent would end the connection for this verb. */
   private synchronized void watch(Tally tally) {
     if (revision >= 1 && tally.needsWatch()) {
-      outbox.ask(Protocol.line("watch", tally.name()));
+      outbox.ask(Wire.line("watch", tally.name()));
     }
   }
 
@@ -483,9 +484,9 @@ final class Link implements Agent, Connection.Listener {
   }
 
   private synchronized void sendClaim(Tally tally) {
-    if (revision >= Protocol.CLAIM_REVISION && !tally.isClaimSent && !tally.claimant.isBlank()) {
+    if (revision >= Wire.CLAIM_REVISION && !tally.isClaimSent && !tally.claimant.isBlank()) {
       tally.isClaimSent = true;
-      outbox.ask(Protocol.line("claim", tally.name(), tally.claimant));
+      outbox.ask(Wire.line("claim", tally.name(), tally.claimant));
     }
   }
 
@@ -502,9 +503,9 @@ final class Link implements Agent, Connection.Listener {
     }
     Optional<Tally> tally = Optional.ofNullable(tallies.find(line.text(1)));
     switch (line.text(0)) {
-      case "decision" -> tally.ifPresent(found -> found.follow(line.decision()));
-      case "fallback" -> tally.ifPresent(found -> found.fallback.follow(line.fallback()));
-      case "limits" -> tally.ifPresent(found -> found.followLimits(line.limits(), line.learned()));
+      case "decision" -> tally.ifPresent(found -> found.follow(Decision.of(line)));
+      case "fallback" -> tally.ifPresent(found -> found.fallback.follow(FallbackStore.Rule.of(line)));
+      case "limits" -> tally.ifPresent(found -> found.followLimits(Limits.of(line), Reserve.Learned.of(line)));
       case "weight", "weights" -> tally.ifPresent(found -> found.balancer().receive(line));
       case "forget" -> tally.ifPresent(Tally::forget);
       case "granted", "rejected", "error", "synced" -> {
@@ -579,7 +580,7 @@ final class Link implements Agent, Connection.Listener {
   @Override
   public PolicyKind policyKind(Service service) {
     long known = revision;
-    return known >= 0 && known < Protocol.CLAIM_REVISION ? PolicyKind.ENTRY : tallies.of(service).policyKind;
+    return known >= 0 && known < Wire.CLAIM_REVISION ? PolicyKind.ENTRY : tallies.of(service).policyKind;
   }
 
   @Override

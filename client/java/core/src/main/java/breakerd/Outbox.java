@@ -105,14 +105,14 @@ final class Outbox {
   /** Asks the agent to keep a permit's slot after its report. Returns false if it cannot. */
   synchronized boolean hold(String service, String ticket) {
     if (agentHoldsSlots) {
-      holds.append(Protocol.line("hold", service, ticket));
+      holds.append(Wire.line("hold", service, ticket));
     }
     return agentHoldsSlots;
   }
 
   synchronized void release(String service, String ticket) {
     if (agentHoldsSlots) {
-      ask(Protocol.line("release", service, ticket));
+      ask(Wire.line("release", service, ticket));
     }
   }
 
@@ -136,9 +136,9 @@ final class Outbox {
   }
 
   synchronized void noteHeartbeat(long revision) {
-    agentHoldsSlots = revision >= Protocol.HOLD_REVISION;
-    agentCountsSecondAttempts = revision >= Protocol.REPEAT_REVISION;
-    choiceSession = revision >= Protocol.CHOICE_REVISION ? connections : 0;
+    agentHoldsSlots = revision >= Wire.HOLD_REVISION;
+    agentCountsSecondAttempts = revision >= Wire.REPEAT_REVISION;
+    choiceSession = revision >= Wire.CHOICE_REVISION ? connections : 0;
   }
 
   /** Drops the lines that are valid only on the lost connection. */

@@ -33,7 +33,7 @@ final class OwnReports {
   }
 
   synchronized void noteHeartbeat(long revision) {
-    if (revision >= Protocol.OWN_REVISION && heartbeats++ % 2 == 0) {
+    if (revision >= Wire.OWN_REVISION && heartbeats++ % 2 == 0) {
       flush();
     }
   }
@@ -49,7 +49,7 @@ final class OwnReports {
 
   private void send(String service, Counts counts) {
     if (heartbeats > 0) {
-      outbox.ask(Protocol.line("own", service, Math.min(counts.rejecting, 1), counts.rejected));
+      outbox.ask(Wire.line("own", service, Math.min(counts.rejecting, 1), counts.rejected));
     }
     counts.rejected = 0;
   }

@@ -32,7 +32,7 @@ final class PoolReports {
 
   /** Reports with every other heartbeat, and once more after a service has become idle. */
   synchronized void noteHeartbeat(long revision) {
-    tallies.isAgentOlder = revision < Protocol.POOL_REVISION;
+    tallies.isAgentOlder = revision < Wire.POOL_REVISION;
     if (tallies.isAgentOlder || heartbeats++ % 2 != 0) {
       return;
     }

@@ -64,6 +64,6 @@ final class PoolShare {
     if (hasVirtualThreads || hasServicePool()) {
       fields.addAll(List.of(hasVirtualThreads ? 1 : 0, service.connections.size));
     }
-    return Protocol.line("pool", fields.toArray());
+    return Wire.line("pool", fields.toArray());
   }
 }

@@ -1,6 +1,5 @@
 package breakerd;
 
-import breakerd.Protocol.Line;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ExecutionException;
 import java.util.concurrent.TimeUnit;

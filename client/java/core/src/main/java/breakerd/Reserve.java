@@ -45,7 +45,11 @@ final class Reserve {
   enum Ending { ANSWER, ERROR }
 
   /** What the agent keeps for later processes. */
-  record Learned(long samples, long latencyMicros, long shortagePpm) {}
+  record Learned(long samples, long latencyMicros, long shortagePpm) {
+    static Learned of(Line limits) {
+      return new Learned(limits.number(4), limits.number(5), limits.number(6));
+    }
+  }
 
   /** What one pool knows about one name. */
   static final class Endpoint {

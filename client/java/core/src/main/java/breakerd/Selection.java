@@ -21,7 +21,7 @@ final class Selection {
       return sampled;
     }
     long share = decision.terms().share();
-    if (share < Protocol.ALL_CALLS && !tally.selects(share) && !(share == 0 && decision.claimRetry())) {
+    if (share < Wire.ALL_CALLS && !tally.selects(share) && !(share == 0 && decision.claimRetry())) {
       tally.countRejection();
       throw decision.reject(decision.rejection().code(), decision.rejection().reason());
     }

@@ -28,7 +28,7 @@ final class ServedNames {
   }
 
   synchronized void noteHeartbeat(long revision) {
-    if (revision >= Protocol.SERVES_REVISION && !isSending) {
+    if (revision >= Wire.SERVES_REVISION && !isSending) {
       isSending = true;
       names.forEach(this::send);
     }
@@ -39,6 +39,6 @@ final class ServedNames {
   }
 
   private void send(String name) {
-    outbox.ask(Protocol.line("serves", name));
+    outbox.ask(Wire.line("serves", name));
   }
 }

@@ -551,7 +551,7 @@ public final class Service {
   /** Tells the agent that an application has chosen this name by itself. It raises a notice if another one does so too. */
   public void claim(String application) {
     // The agent accepts 200 bytes, and a character has up to three.
-    agent.claim(this, Protocol.text(application, application.getBytes(StandardCharsets.UTF_8).length > 200 ? 66 : 200));
+    agent.claim(this, Wire.text(application, application.getBytes(StandardCharsets.UTF_8).length > 200 ? 66 : 200));
   }
 
   /** Returns a way to call with the policy's fallback. The decoder reads the JSON of a {@code default_value}. */

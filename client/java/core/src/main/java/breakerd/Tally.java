@@ -3,7 +3,6 @@ package breakerd;
 import breakerd.Outcome.Result;
 import breakerd.Protocol.Decision;
 import breakerd.Protocol.Limits;
-import breakerd.Protocol.Line;
 import breakerd.Protocol.Mode;
 import breakerd.Protocol.Rejection;
 import breakerd.Protocol.Terms;
@@ -151,7 +150,7 @@ final class Tally implements Grant.Ledger, Outbox.Source {
   }
 
   Grant allowWithPermit(Line granted, HeldSlot loan) {
-    return withSlot(new Grant(this, granted.terms(), System.nanoTime(), 1000 * granted.number(1)), loan, true);
+    return withSlot(new Grant(this, Terms.of(granted), System.nanoTime(), 1000 * granted.number(1)), loan, true);
   }
 
   /** Allows a call that the agent has not decided, unless its last limit or the local breaker rejects it. */
@@ -361,8 +360,8 @@ final class Tally implements Grant.Ledger, Outbox.Source {
   synchronized boolean selects(long share) {
     boolean mustAsk = share == 0 && hasEndedPermit;
     hasEndedPermit = false;
-    credit = credit % Protocol.ALL_CALLS + share;
-    return credit >= Protocol.ALL_CALLS || mustAsk;
+    credit = credit % Wire.ALL_CALLS + share;
+    return credit >= Wire.ALL_CALLS || mustAsk;
   }
 
   synchronized void countRejection() {
@@ -492,7 +491,7 @@ final class Tally implements Grant.Ledger, Outbox.Source {
     }
     // Outcomes keep their order, because consecutive failures matter.
     endRun();
-    outbox.append(new Outbox.Entry(name, outcome, 1, Protocol.report(name, terms.ticket(), outcome, tookNanos)),
+    outbox.append(new Outbox.Entry(name, outcome, 1, OutcomeLines.report(name, terms.ticket(), outcome, tookNanos)),
         terms.isPermit());
     if (terms.isPermit() || outcome.isFailure() || result == Result.ABANDONED) {
       outbox.sendNow();
@@ -509,7 +508,7 @@ final class Tally implements Grant.Ledger, Outbox.Source {
     earlierCalls += calls;
     noteUse();
     long withService = Math.max(inFlight - clientQueue.callsHeldBack(), 0);
-    final String line = Protocol.line("used", name, calls, rejected, withService, fallbacks, answered,
+    final String line = Wire.line("used", name, calls, rejected, withService, fallbacks, answered,
         fallback.isUsed() ? 1 : 0, policyFallbacks, policyAnswered);
     rejected = 0;
     fallbacks = 0;
@@ -551,7 +550,7 @@ final class Tally implements Grant.Ledger, Outbox.Source {
 
   private void endRun() {
     if (successes > 0) {
-      String line = Protocol.line("succeeded", name, ticket, successes, durations);
+      String line = Wire.line("succeeded", name, ticket, successes, durations);
       outbox.append(new Outbox.Entry(name, Outcome.SUCCESS, successes, line), false);
     }
     successes = 0;

@@ -284,7 +284,7 @@ final class WaitQueue {
   }
 
   synchronized void report() {
-    if (waitMicros > 0 && owner.send(Protocol.line("waiting", key.service(), waitMicros, waiters.size(), rejected))) {
+    if (waitMicros > 0 && owner.send(Wire.line("waiting", key.service(), waitMicros, waiters.size(), rejected))) {
       reportedCalls = waiters.size();
       rejected = 0;
     }

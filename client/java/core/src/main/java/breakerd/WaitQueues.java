@@ -79,7 +79,7 @@ final class WaitQueues {
 
   void noteHeartbeat(long revision) {
     synchronized (this) {
-      if (takesReports || revision < Protocol.WAIT_REVISION) {
+      if (takesReports || revision < Wire.WAIT_REVISION) {
         return;
       }
       takesReports = true;

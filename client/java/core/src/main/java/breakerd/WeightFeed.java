@@ -1,6 +1,5 @@
 package breakerd;
 
-import breakerd.Protocol.Line;
 import java.util.HashMap;
 import java.util.Map;
 import java.util.concurrent.CompletableFuture;
@@ -56,7 +55,7 @@ final class WeightFeed {
     }
     longest = Math.max(longest, instances);
     if (begins || instances > stated || now - renewed >= RENEWAL_NANOS) {
-      outbox.subscribeToWeights(Protocol.line("choosing", service, longest));
+      outbox.subscribeToWeights(Wire.line("choosing", service, longest));
       stated = longest;
       longest = 0;
       renewed = now;

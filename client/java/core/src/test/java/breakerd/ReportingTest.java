@@ -7,7 +7,7 @@ import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import breakerd.Grant.Ended;
 import breakerd.Outcome.Result;
-import breakerd.Protocol.Line;
+import breakerd.Protocol.Decision;
 import breakerd.Protocol.Terms;
 import io.grpc.Status;
 import jakarta.ws.rs.WebApplicationException;
@@ -116,7 +116,7 @@ class ReportingTest {
   @Test
   void untimedSuccessesKeepTheirOrderAndTicket() {
     for (String ticket : List.of("d1", "d2")) {
-      tally.follow(new Line("decision", "pay", ticket).decision());
+      tally.follow(Decision.of(new Line("decision", "pay", ticket)));
       for (Outcome outcome : List.of(Outcome.SUCCESS, Outcome.TIMEOUT, Outcome.SUCCESS, Outcome.SUCCESS)) {
         tally.allow(tally.decision.terms(), false).settle(new Ended(outcome, 0));
       }
@@ -173,7 +173,7 @@ class ReportingTest {
   void probeCoversNoInnerCallAfterForceOpen() {
     Grant probe = new Grant(tally, new Terms("p1.1", 0, 0, false, true), 0, 0);
     for (String state : List.of("half_open", "forced_open")) {
-      tally.decision = new Line("decision", "pay", "d1.2", "0", "", "0", "none", "0", "pay", state).decision();
+      tally.decision = Decision.of(new Line("decision", "pay", "d1.2", "0", "", "0", "none", "0", "pay", state));
       assertEquals(state.equals("half_open"), probe.covers("pay", new Ended(Outcome.SUCCESS, 1)));
     }
   }

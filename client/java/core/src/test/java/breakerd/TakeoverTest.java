@@ -4,6 +4,7 @@ import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
+import breakerd.Protocol.Decision;
 import java.time.Duration;
 import java.util.Map;
 import java.util.concurrent.CountDownLatch;
@@ -20,7 +21,7 @@ class TakeoverTest {
 
   private Tally lostIn(String state) {
     Tally pay = tallies.named("pay");
-    pay.follow(new Protocol.Line(("decision pay t 0  0 none 0 pay " + state).split(" ")).decision());
+    pay.follow(Decision.of(new Line(("decision pay t 0  0 none 0 pay " + state).split(" "))));
     tallies.problem = "killed";
     pay.forget();
     return pay;

@@ -262,7 +262,7 @@ class WaitTest {
     var options = new BreakerClient.Options(directory.resolve("absent"), null, "", "");
     Connection connection = new Connection(options, new Outbox(), new Connection.Listener() {
       @Override
-      public void receive(Protocol.Line line) {}
+      public void receive(Line line) {}
 
       @Override
       public void lose(String problem) {
