@@ -5,7 +5,7 @@ import java.util.concurrent.CompletableFuture;
 import java.util.function.Function;
 
 /** The source of decisions: the link to the real agent, or a fake. */
-interface Agent {
+interface Agent extends Offer.Breakers {
   /** Who provides a fallback. */
   enum Fallback {
     POLICY,
@@ -41,9 +41,6 @@ interface Agent {
   default CompletableFuture<Void> requestWeights(WeightFeed feed, int offered) {
     return feed.answered;
   }
-
-  /** Returns what an instance's own breaker shows, for a service without weights. */
-  Weight weightByBreaker(String endpoint);
 
   /** Notes that a chosen call is guarded under its instance's name. It still uses the service's retries and fallback. */
   default void noteEndpointCall(Service service) {}

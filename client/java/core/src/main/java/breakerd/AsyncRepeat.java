@@ -74,7 +74,7 @@ final class AsyncRepeat<T> {
   private synchronized void askAt(long nanos) {
     lateNanos = nanos;
     if (nanos > 0 && !hasEnded && firstFailure == null) {
-      timer = WaitQueues.SCHEDULER.schedule(
+      timer = Threads.SCHEDULER.schedule(
           () -> asCaller.execute(this::ask), nanos - call.first.elapsedNanos(), TimeUnit.NANOSECONDS);
     }
   }

@@ -46,7 +46,7 @@ final class BlockingRepeat<T, E extends Throwable> {
     if (second == null) {
       return null;
     }
-    Service.sleep(second.permit().waitNanos);
+    Threads.sleep(second.permit().waitNanos);
     if (Thread.currentThread().isInterrupted()) {
       call.withdraw(second);
       return null;

@@ -31,9 +31,9 @@ final class ChoiceAdmission {
 
   /** Makes one attempt of a call that waits in the service's queue for any instance. */
   static CompletableFuture<Attempt> attempt(Service service, Function<Service, CompletableFuture<Attempt>> request) {
-    return withWeights(service, WaitQueues.SCHEDULER, () -> request.apply(service.choice.target(service))
+    return withWeights(service, Threads.SCHEDULER, () -> request.apply(service.choice.target(service))
         .thenCompose(result -> result instanceof Attempt.Refused refused && service.choice.skip(refused.cause())
-            ? later(WaitQueues.SCHEDULER, () -> attempt(service, request)) : CompletableFuture.completedFuture(result)));
+            ? later(Threads.SCHEDULER, () -> attempt(service, request)) : CompletableFuture.completedFuture(result)));
   }
 
   private static <T> CompletableFuture<T> withWeights(Service service, Executor executor, Supplier<CompletableFuture<T>> next) {

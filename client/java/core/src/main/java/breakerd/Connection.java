@@ -52,6 +52,9 @@ final class Connection implements Runnable {
 
     void lose(String problem);
 
+    /** Precedes each pause between two attempts to connect. */
+    default void noteBackOff() {}
+
     boolean hasWaitingCalls();
   }
 
@@ -87,7 +90,7 @@ final class Connection implements Runnable {
         // Even if this thread dies, no copied rejection may stay in force.
         listener.lose(problem);
       }
-      PermitWatch.sweep();
+      listener.noteBackOff();
       if (outbox.ageNanos() > BACKLOG_NANOS) {
         outbox.take(Outbox.Discard.ALL);
       }
@@ -101,7 +104,7 @@ final class Connection implements Runnable {
   private void backOff(long nanos) {
     long end = System.nanoTime() + nanos;
     do {
-      Service.sleep(Math.min(end - System.nanoTime(), PAUSE_MIN_NANOS));
+      Threads.sleep(Math.min(end - System.nanoTime(), PAUSE_MIN_NANOS));
       // Nobody outside of this class has a reason to interrupt the thread.
       Thread.interrupted();
     } while (end - System.nanoTime() > 0 && !isClosed && !listener.hasWaitingCalls());

@@ -103,7 +103,7 @@ final class InstanceReports {
   void scheduleCheck() {
     if (!isCheckScheduled && !watched.isEmpty() && slowNanos() < Long.MAX_VALUE) {
       isCheckScheduled = true;
-      WaitQueues.SCHEDULER.schedule(this::check, CHECK_MILLIS, TimeUnit.MILLISECONDS);
+      Threads.SCHEDULER.schedule(this::check, CHECK_MILLIS, TimeUnit.MILLISECONDS);
     }
   }
 

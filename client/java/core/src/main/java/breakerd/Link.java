@@ -147,7 +147,7 @@ final class Link implements Agent, Connection.Listener {
         throw new CompletionException(Futures.unwrap(error));
       } else if (isDisplaced && grant != null) {
         grant.slot.dropLoan();
-        grant.settle(Grant.Ended.UNUSED);
+        grant.settle(Ended.UNUSED);
         return new Refused(use.tally.reject("max_concurrent", "another call uses the outer guard's slot"), Source.CLIENT);
       }
       return attempt;
@@ -174,7 +174,7 @@ final class Link implements Agent, Connection.Listener {
       return question.answer.thenApply(answer -> attemptOf(waiter, use, loan, answer));
     }
     question.startTimer();
-    return question.answer.thenApplyAsync(answer -> attemptOf(waiter, use, loan, answer), WaitQueues.SCHEDULER);
+    return question.answer.thenApplyAsync(answer -> attemptOf(waiter, use, loan, answer), Threads.SCHEDULER);
   }
 
   private Attempt attemptOf(Waiter waiter, PoolShare use, HeldSlot loan, Line answer) {
@@ -326,7 +326,7 @@ final class Link implements Agent, Connection.Listener {
   private Grant awaitPermit(Service service, PoolShare use, HeldSlot loan, long share) {
     Line answer = askForPermit(service, use.tally, loan, share).await();
     while (mustAskAgain(service, answer)) {
-      Service.sleep(answer.poolWaitNanos());
+      Threads.sleep(answer.poolWaitNanos());
       if (Thread.currentThread().isInterrupted()) {
         throw use.tally.reject("calls_overdue", "the thread was interrupted while it waited for overdue calls");
       }
@@ -370,7 +370,7 @@ final class Link implements Agent, Connection.Listener {
 
   private static void returnUnused(Tally tally, Line answer) {
     if (answer.text(0).equals("granted")) {
-      tally.allowWithPermit(answer, null).settle(Grant.Ended.UNUSED);
+      tally.allowWithPermit(answer, null).settle(Ended.UNUSED);
     }
   }
 
@@ -451,7 +451,7 @@ final class Link implements Agent, Connection.Listener {
   }
 
   private synchronized Question ask(Tally tally, String line) {
-    Question question = new Question(tally, connection, deadlineNanos, this::noteSilence);
+    Question question = new Question(connection, deadlineNanos, this::noteSilence, late -> returnUnused(tally, late));
     if (tallies.problem != null || questions.size() >= QUESTIONS_MAX) {
       question.answer.complete(Line.NONE);
     } else {
@@ -510,8 +510,8 @@ final class Link implements Agent, Connection.Listener {
       case "forget" -> tally.ifPresent(Tally::forget);
       case "granted", "rejected", "error", "synced" -> {
         Question question = nextQuestion();
-        if (question != null && !question.answer.complete(line)) {
-          returnUnused(question.tally, line);
+        if (question != null) {
+          question.receive(line);
         }
       }
       case "heartbeat" -> {
@@ -551,6 +551,11 @@ final class Link implements Agent, Connection.Listener {
     questions.forEach(question -> question.answer.complete(Line.NONE));
     questions.clear();
     outbox.noteDisconnect();
+  }
+
+  @Override
+  public void noteBackOff() {
+    PermitWatch.sweep();
   }
 
   @Override

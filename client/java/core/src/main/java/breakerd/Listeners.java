@@ -11,7 +11,7 @@ import java.util.function.Supplier;
 /** Delivers events, so that a listener affects neither a call nor the connection. */
 final class Listeners {
   /** One change of every service. A listener that is further behind loses the oldest. */
-  private static final int QUEUED_MAX = Tallies.SERVICES_MAX;
+  private static final int QUEUED_MAX = ServiceNames.SERVICES_MAX;
 
   private static final ThreadLocal<Boolean> IS_DELIVERING = ThreadLocal.withInitial(() -> false);
 

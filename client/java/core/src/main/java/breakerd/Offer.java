@@ -6,7 +6,7 @@ import java.util.Set;
 
 /** A caller's list with the weights of one moment. It is used under the lock of its {@link Balancer}. */
 final class Offer implements Picker.Candidates {
-  private final Agent agent;
+  private final Breakers breakers;
   private final Balancer balancer;
   private final List<String> entries;
   private final long now;
@@ -21,10 +21,16 @@ final class Offer implements Picker.Candidates {
   private boolean excludesGuarded;
   private boolean excludesFailing;
 
+  /** The breakers of single instances. */
+  interface Breakers {
+    /** Returns what an instance's own breaker shows, for a service without weights. */
+    Weight weightByBreaker(String endpoint);
+  }
+
   record Pick(String entry, Instance instance, boolean isGuarded, long time) {}
 
-  Offer(Agent agent, Balancer balancer, List<String> entries, Set<String> excluded, long now) {
-    this.agent = agent;
+  Offer(Breakers breakers, Balancer balancer, List<String> entries, Set<String> excluded, long now) {
+    this.breakers = breakers;
     this.balancer = balancer;
     this.entries = entries;
     this.excluded = excluded;
@@ -119,7 +125,7 @@ final class Offer implements Picker.Candidates {
   }
 
   private Weight ownWeightOf(Instance instance) {
-    Weight weight = instance.endpoint == null ? Weight.FULL : agent.weightByBreaker(instance.endpoint);
+    Weight weight = instance.endpoint == null ? Weight.FULL : breakers.weightByBreaker(instance.endpoint);
     return instance.isFailing(now) ? weight.asLastResort() : weight;
   }
 }

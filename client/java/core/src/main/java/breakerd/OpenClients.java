@@ -10,20 +10,20 @@ final class OpenClients {
   /** Well below the usual limit of 1,024 open files. */
   static final int MANY = 100;
 
-  private static final Set<Link> OPEN = ConcurrentHashMap.newKeySet();
+  private static final Set<Object> OPEN = ConcurrentHashMap.newKeySet();
   private static final AtomicBoolean HAS_WARNED = new AtomicBoolean();
 
   private OpenClients() {}
 
-  static void add(Link link) {
-    OPEN.add(link);
+  static void add(Object client) {
+    OPEN.add(client);
     if (OPEN.size() > MANY && !HAS_WARNED.getAndSet(true)) {
       System.getLogger("breakerd").log(Level.WARNING,
           "many breakerd clients are open, and each has a connection and a thread; create one for the process, or close them");
     }
   }
 
-  static void remove(Link link) {
-    OPEN.remove(link);
+  static void remove(Object client) {
+    OPEN.remove(client);
   }
 }

@@ -50,7 +50,7 @@ public final class OpenStream {
       outcome = new Outcome(Result.FAILURE, "stream_broken", ending.ownFault(), null, ending.classes());
     }
     if (deferred != null) {
-      deferred.settle(new Grant.Ended(outcome, latencyNanos));
+      deferred.settle(new Ended(outcome, latencyNanos));
     }
   }
 }

@@ -1,6 +1,5 @@
 package breakerd;
 
-import breakerd.Grant.Ended;
 import breakerd.Protocol.Terms;
 import breakerd.internal.base.Warning;
 import breakerd.internal.outcome.Classifier;
@@ -132,7 +131,7 @@ public final class Permit {
     if (request != null && !isSecond && this.service.continued == null && service.usesBreaker() && request.countCall(service)) {
       this.service = this.service.continuing(request);
     }
-    watchedCall = service.agent.retryWatches().begin(service, outer == null ? null : outer.watchedCall);
+    watchedCall = service.beginWatchedCall(outer == null ? null : outer.watchedCall);
     if (borrows) {
       useBorrowed(mayBeHonoured);
     }

@@ -57,7 +57,7 @@ final class PermitWatch extends PhantomReference<Permit> {
       slot.release();
     }
     if ((lender == null || !lender.reclaim(grant)) && grant != null) {
-      grant.settle(Grant.Ended.UNUSED);
+      grant.settle(Ended.UNUSED);
     }
   }
 

@@ -4,6 +4,7 @@ import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ExecutionException;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.TimeoutException;
+import java.util.function.Consumer;
 
 /** A request to the agent, and the bounded wait for its answer. Without one, the answer is {@link Line#NONE}. */
 final class Question {
@@ -16,25 +17,31 @@ final class Question {
   /** How long a call waits for the connection's thread, which a burst can starve, and a log handler can block. */
   private static final int STALLED_TURNS_MAX = 400;
 
-  final Tally tally;
   final CompletableFuture<Line> answer = new CompletableFuture<>();
 
   private final Connection connection;
   private final long turnNanos;
   private final Runnable onSilence;
+  private final Consumer<Line> onLateAnswer;
   private int turns;
   private int silent;
   private int stalled;
   private long reads;
   private long emptyReads;
 
-  Question(Tally tally, Connection connection, long deadlineNanos, Runnable onSilence) {
-    this.tally = tally;
+  Question(Connection connection, long deadlineNanos, Runnable onSilence, Consumer<Line> onLateAnswer) {
     this.connection = connection;
     this.onSilence = onSilence;
+    this.onLateAnswer = onLateAnswer;
     turnNanos = deadlineNanos / SILENT_TURNS;
     reads = connection.reads;
     emptyReads = connection.emptyReads;
+  }
+
+  void receive(Line line) {
+    if (!answer.complete(line)) {
+      onLateAnswer.accept(line);
+    }
   }
 
   Line await() {

@@ -1,6 +1,5 @@
 package breakerd;
 
-import breakerd.Grant.Ended;
 import breakerd.Outcome.Result;
 
 /** Divides the time of a call between the queue of an HTTP client's own pool and the service. */

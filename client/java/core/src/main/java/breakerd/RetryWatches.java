@@ -9,7 +9,7 @@ final class RetryWatches {
 
   /** Returns a name's watch, and starts it if there is none. */
   RetryWatch watch(String name) {
-    if (byName.size() >= Tallies.SERVICES_MAX && !byName.containsKey(name)) {
+    if (byName.size() >= ServiceNames.SERVICES_MAX && !byName.containsKey(name)) {
       byName.keySet().stream().findAny().ifPresent(byName::remove);
     }
     return byName.computeIfAbsent(name, absent -> new RetryWatch());
@@ -19,13 +19,8 @@ final class RetryWatches {
     byName.replaceAll((name, watch) -> new RetryWatch());
   }
 
-  /** Notes a call, or returns null if its name is not watched. */
-  WatchedCall begin(Service service, WatchedCall outer) {
-    RetryWatch watch = byName.get(service.name);
-    if (watch == null) {
-      return null;
-    }
-    return service.isSecondAttempt() ? watch.follow(service.isAsynchronous, outer, System.nanoTime())
-        : watch.begin(service.isAsynchronous, outer, System.nanoTime());
+  /** Returns null if the name is not watched. */
+  RetryWatch find(String name) {
+    return byName.get(name);
   }
 }

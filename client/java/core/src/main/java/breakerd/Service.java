@@ -187,6 +187,16 @@ public final class Service {
     return choice != null && choice.attempt != null && choice.attempt.isSecond;
   }
 
+  /** Notes a call for the retries of this name, or returns null if the name is not watched. */
+  WatchedCall beginWatchedCall(WatchedCall outer) {
+    RetryWatch watch = agent.retryWatches().find(name);
+    if (watch == null) {
+      return null;
+    }
+    return isSecondAttempt() ? watch.follow(isAsynchronous, outer, System.nanoTime())
+        : watch.begin(isAsynchronous, outer, System.nanoTime());
+  }
+
   Service continuing(RequestHistory request) {
     Service later = new Service(agent, name, isAsynchronous, gate, classifier, maxWaitNanos, choice, request, isRepeatable);
     later.tally = tally;
@@ -472,10 +482,10 @@ public final class Service {
   private Permit awaitPermit() {
     try {
       Permit permit = Permit.acquire(this);
-      sleep(permit.waitNanos);
+      Threads.sleep(permit.waitNanos);
       return permit;
     } catch (RejectedException rejected) {
-      sleep(rejected.waitNanos);
+      Threads.sleep(rejected.waitNanos);
       throw rejected;
     }
   }
@@ -624,13 +634,5 @@ public final class Service {
 
   private static Executor after(long nanos) {
     return nanos == 0 ? Runnable::run : CompletableFuture.delayedExecutor(nanos, TimeUnit.NANOSECONDS);
-  }
-
-  static void sleep(long nanos) {
-    try {
-      TimeUnit.NANOSECONDS.sleep(nanos);
-    } catch (InterruptedException interrupted) {
-      Thread.currentThread().interrupt();
-    }
   }
 }

@@ -5,6 +5,9 @@ import java.util.regex.Pattern;
 
 /** The agent's rules for the name of a service. */
 final class ServiceNames {
+  /** How many names one client keeps state for. */
+  static final int SERVICES_MAX = 16_384;
+
   private static final int BYTES_MAX = 200;
   private static final String SEGMENT = "[^/*\\p{IsWhite_Space}\\p{Cc}]+";
   private static final Pattern PATH = Pattern.compile(SEGMENT + "(/" + SEGMENT + "){0,3}");

@@ -9,8 +9,6 @@ import java.util.concurrent.ConcurrentHashMap;
 
 /** The services of one client, and what they share. */
 final class Tallies {
-  static final int SERVICES_MAX = 16_384;
-
   final Outbox outbox = new Outbox();
   final Listeners listeners = Listeners.withThreads();
 
@@ -75,8 +73,8 @@ final class Tallies {
   }
 
   synchronized void useServicePool(String service, int size) {
-    if (connections.size() >= SERVICES_MAX && !connections.containsKey(service)) {
-      throw new IllegalStateException("at most " + SERVICES_MAX + " services can have a pool");
+    if (connections.size() >= ServiceNames.SERVICES_MAX && !connections.containsKey(service)) {
+      throw new IllegalStateException("at most " + ServiceNames.SERVICES_MAX + " services can have a pool");
     }
     connections.put(service, size);
     serviceShare(threads, service).connections.size = size;
@@ -108,7 +106,7 @@ final class Tallies {
   }
 
   Tally named(String name) {
-    if (byName.size() >= SERVICES_MAX && !byName.containsKey(name)) {
+    if (byName.size() >= ServiceNames.SERVICES_MAX && !byName.containsKey(name)) {
       byName.keySet().stream().findAny().map(byName::remove).ifPresent(Tally::forget);
     }
     return byName.computeIfAbsent(name, absent -> new Tally(name, this));

@@ -13,6 +13,9 @@ import java.util.concurrent.TimeUnit;
 
 /** The library's threads. They keep neither the process nor their creator's thread-local values alive. */
 final class Threads {
+  /** Runs timers and attempts, and takes the agent's answers in order. */
+  static final ScheduledExecutorService SCHEDULER = scheduler("breakerd-waits");
+
   /** Null on a JVM without virtual threads. */
   private static final MethodHandle IS_VIRTUAL = findIsVirtual();
 
@@ -41,12 +44,21 @@ final class Threads {
   }
 
   /** Returns a scheduler with one thread, or none while it has no tasks. */
-  static ScheduledExecutorService scheduler(String name) {
+  private static ScheduledExecutorService scheduler(String name) {
     ScheduledThreadPoolExecutor scheduler = new ScheduledThreadPoolExecutor(1, task -> daemon(name, task));
     scheduler.setRemoveOnCancelPolicy(true);
     scheduler.setKeepAliveTime(1, TimeUnit.SECONDS);
     scheduler.allowCoreThreadTimeOut(true);
     return scheduler;
+  }
+
+  /** Ends early if the thread is interrupted, and leaves it so. */
+  static void sleep(long nanos) {
+    try {
+      TimeUnit.NANOSECONDS.sleep(nanos);
+    } catch (InterruptedException interrupted) {
+      Thread.currentThread().interrupt();
+    }
   }
 
   static void withClassLoader(ClassLoader loader, Runnable task) {

@@ -124,7 +124,7 @@ final class WaitQueue {
 
   private static void returnUnused(Attempt attempt) {
     if (attempt instanceof Allowed allowed) {
-      allowed.grant().settle(Grant.Ended.UNUSED);
+      allowed.grant().settle(Ended.UNUSED);
     }
   }
 
@@ -291,6 +291,6 @@ final class WaitQueue {
   }
 
   private static Future<?> schedule(Runnable task, long nanos) {
-    return WaitQueues.SCHEDULER.schedule(task, nanos, TimeUnit.NANOSECONDS);
+    return Threads.SCHEDULER.schedule(task, nanos, TimeUnit.NANOSECONDS);
   }
 }

@@ -4,7 +4,6 @@ import java.lang.System.Logger.Level;
 import java.util.Map;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ConcurrentHashMap;
-import java.util.concurrent.ScheduledExecutorService;
 import java.util.concurrent.Semaphore;
 import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.function.Function;
@@ -13,9 +12,6 @@ import java.util.stream.Stream;
 /** The waiting calls of one client, as agent/docs/lines.md specifies them. */
 final class WaitQueues {
   static final int CALLS_MAX = 100_000;
-
-  /** Runs timers and attempts, and takes the agent's answers in order. */
-  static final ScheduledExecutorService SCHEDULER = Threads.scheduler("breakerd-waits");
 
   final Tallies tallies;
   final PoolReports poolReports;

@@ -85,7 +85,7 @@ final class Waiter {
       return result.get();
     } catch (InterruptedException interrupted) {
       result.cancel(false);
-      result.thenAccept(grant -> grant.settle(Grant.Ended.UNUSED));
+      result.thenAccept(grant -> grant.settle(Ended.UNUSED));
       Thread.currentThread().interrupt();
       throw new Interrupted(service.name);
     } catch (ExecutionException failed) {
@@ -110,7 +110,7 @@ final class Waiter {
 
   private void complete(Grant grant, Throwable error) {
     if (!Futures.complete(result, grant, error) && grant != null) {
-      grant.settle(Grant.Ended.UNUSED);
+      grant.settle(Ended.UNUSED);
     }
   }
 }

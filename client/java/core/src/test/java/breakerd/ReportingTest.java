@@ -5,7 +5,6 @@ import static org.junit.jupiter.api.Assertions.assertInstanceOf;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
-import breakerd.Grant.Ended;
 import breakerd.Outcome.Result;
 import breakerd.Protocol.Decision;
 import breakerd.Protocol.Terms;

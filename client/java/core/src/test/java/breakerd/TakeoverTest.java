@@ -45,7 +45,7 @@ class TakeoverTest {
         halfOpen.countDown();
       }
     });
-    lostIn("closed").allowUndecided(false, false, null).settle(new Grant.Ended(Outcome.TIMEOUT, 1));
+    lostIn("closed").allowUndecided(false, false, null).settle(new Ended(Outcome.TIMEOUT, 1));
     assertTrue(halfOpen.await(1, TimeUnit.MINUTES));
   }
 
@@ -62,7 +62,7 @@ class TakeoverTest {
 
   @Test
   void callWaitsLongerForStarvedConnection() {
-    Question question = new Question(null, new Connection(null, tallies.outbox, null), 0, Assertions::fail);
+    Question question = new Question(new Connection(null, tallies.outbox, null), 0, Assertions::fail, late -> {});
     IntStream.range(0, 399).forEach(turn -> question.endTurn());
     assertFalse(question.answer.isDone());
     question.endTurn();
