@@ -1,5 +1,12 @@
 package breakerd;
 
+import breakerd.internal.cache.FallbackStore;
+import breakerd.internal.choose.Balancer;
+import breakerd.internal.choose.Offer;
+import breakerd.internal.choose.WeightFeed;
+import breakerd.internal.pool.Server;
+import breakerd.internal.repeat.RetryBudget;
+import breakerd.internal.repeat.RetryWatches;
 import java.util.Map;
 import java.util.concurrent.CompletableFuture;
 import java.util.function.Function;

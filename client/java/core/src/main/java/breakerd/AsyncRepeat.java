@@ -1,6 +1,8 @@
 package breakerd;
 
 import breakerd.RepeatableCall.Second;
+import breakerd.internal.base.Futures;
+import breakerd.internal.base.Threads;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CompletionStage;
 import java.util.concurrent.Executor;

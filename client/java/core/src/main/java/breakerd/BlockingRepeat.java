@@ -1,6 +1,7 @@
 package breakerd;
 
 import breakerd.RepeatableCall.Second;
+import breakerd.internal.base.Threads;
 import breakerd.internal.outcome.Classifier;
 
 /** Runs a repeatable call on its caller's thread. It repeats only after a failure that is no timeout. */

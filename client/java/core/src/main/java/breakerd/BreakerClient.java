@@ -1,6 +1,9 @@
 package breakerd;
 
+import breakerd.internal.base.Wire;
 import breakerd.internal.http.CoreAccess;
+import breakerd.internal.pool.PoolSize;
+import breakerd.internal.pool.Server;
 import java.nio.file.Path;
 import java.time.Duration;
 import java.util.Map;

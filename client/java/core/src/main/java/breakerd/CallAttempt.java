@@ -1,6 +1,7 @@
 package breakerd;
 
 import breakerd.Outcome.Result;
+import breakerd.internal.choose.Lateness;
 import breakerd.internal.outcome.Classifier;
 
 /** One of the two attempts of a {@link RepeatableCall}. Its permit, and those of the guards inside it, follow its state. */

@@ -1,6 +1,10 @@
 package breakerd;
 
-import breakerd.Offer.Pick;
+import breakerd.internal.choose.Balancer;
+import breakerd.internal.choose.Instance;
+import breakerd.internal.choose.InstanceReports;
+import breakerd.internal.choose.Offer;
+import breakerd.internal.choose.Offer.Pick;
 import java.util.ArrayList;
 import java.util.HashSet;
 import java.util.List;

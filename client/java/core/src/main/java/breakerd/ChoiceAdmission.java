@@ -1,5 +1,7 @@
 package breakerd;
 
+import breakerd.internal.base.Futures;
+import breakerd.internal.base.Threads;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.Executor;
 import java.util.function.Function;

@@ -2,6 +2,15 @@ package breakerd;
 
 import breakerd.Protocol.Rejection;
 import breakerd.Protocol.Terms;
+import breakerd.internal.base.Outbox;
+import breakerd.internal.base.ServiceNames;
+import breakerd.internal.cache.FallbackStore;
+import breakerd.internal.call.ClientQueue;
+import breakerd.internal.call.StreamHistory;
+import breakerd.internal.choose.Balancer;
+import breakerd.internal.choose.Weight;
+import breakerd.internal.repeat.RetryBudget;
+import breakerd.internal.repeat.RetryWatches;
 import java.time.Duration;
 import java.util.List;
 import java.util.Map;

@@ -1,6 +1,9 @@
 package breakerd;
 
 import breakerd.Protocol.Terms;
+import breakerd.internal.call.ClientQueue;
+import breakerd.internal.call.Ended;
+import breakerd.internal.call.StreamHistory;
 import java.util.concurrent.atomic.AtomicIntegerFieldUpdater;
 
 /** The right to report one call. */

@@ -1,5 +1,7 @@
 package breakerd;
 
+import breakerd.internal.base.ServiceNames;
+import breakerd.internal.base.Threads;
 import breakerd.internal.base.Warning;
 import java.util.List;
 import java.util.concurrent.CopyOnWriteArrayList;

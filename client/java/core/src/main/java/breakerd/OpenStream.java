@@ -1,6 +1,8 @@
 package breakerd;
 
 import breakerd.Outcome.Result;
+import breakerd.internal.call.Ended;
+import breakerd.internal.call.StreamStrikes;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.atomic.AtomicBoolean;

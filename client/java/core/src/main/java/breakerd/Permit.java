@@ -1,10 +1,17 @@
 package breakerd;
 
 import breakerd.Protocol.Terms;
+import breakerd.internal.base.Futures;
 import breakerd.internal.base.Warning;
+import breakerd.internal.call.BodyClock;
+import breakerd.internal.call.Ended;
+import breakerd.internal.call.QueueClock;
+import breakerd.internal.call.StreamStrikes;
+import breakerd.internal.call.UploadClock;
 import breakerd.internal.outcome.Classifier;
 import breakerd.internal.outcome.IgnoredStatuses;
 import breakerd.internal.outcome.Marks;
+import breakerd.internal.repeat.WatchedCall;
 import java.lang.System.Logger.Level;
 import java.time.Duration;
 import java.util.Objects;

@@ -1,5 +1,6 @@
 package breakerd;
 
+import breakerd.internal.call.Ended;
 import java.lang.ref.PhantomReference;
 import java.lang.ref.ReferenceQueue;
 import java.util.Set;

@@ -1,9 +1,12 @@
 package breakerd;
 
 import breakerd.Answer.Source;
-import breakerd.FallbackStore.Entry;
-import breakerd.FallbackStore.Rule;
+import breakerd.internal.base.Futures;
 import breakerd.internal.base.Warning;
+import breakerd.internal.cache.CachedValues;
+import breakerd.internal.cache.FallbackStore;
+import breakerd.internal.cache.FallbackStore.Entry;
+import breakerd.internal.cache.FallbackStore.Rule;
 import java.lang.System.Logger.Level;
 import java.time.Duration;
 import java.util.Objects;

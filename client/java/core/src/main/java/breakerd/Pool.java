@@ -2,10 +2,14 @@ package breakerd;
 
 import breakerd.Outcome.Result;
 import breakerd.Protocol.Mode;
-import breakerd.Reserve.Admission;
-import breakerd.Reserve.Ending;
-import breakerd.ServicePool.Connections;
 import breakerd.Worker.Phase;
+import breakerd.internal.pool.PoolSize;
+import breakerd.internal.pool.Reserve;
+import breakerd.internal.pool.Reserve.Admission;
+import breakerd.internal.pool.Reserve.Ending;
+import breakerd.internal.pool.ServicePool;
+import breakerd.internal.pool.ServicePool.Connections;
+import breakerd.internal.pool.Usage;
 import java.util.ArrayList;
 import java.util.HashSet;
 import java.util.Iterator;

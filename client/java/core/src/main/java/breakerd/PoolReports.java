@@ -1,5 +1,7 @@
 package breakerd;
 
+import breakerd.internal.base.Wire;
+
 /** Decides when the agent gets a {@code pool} line. */
 final class PoolReports {
   private final Tallies tallies;

@@ -1,5 +1,8 @@
 package breakerd;
 
+import breakerd.internal.base.Wire;
+import breakerd.internal.pool.Reserve;
+import breakerd.internal.pool.ServicePool;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.concurrent.atomic.AtomicInteger;

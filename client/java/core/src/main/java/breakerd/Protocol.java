@@ -1,5 +1,7 @@
 package breakerd;
 
+import breakerd.internal.base.Line;
+import breakerd.internal.base.Wire;
 import java.io.Serializable;
 import java.time.Duration;
 import java.time.temporal.ChronoUnit;

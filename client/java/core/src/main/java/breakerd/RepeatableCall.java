@@ -1,5 +1,9 @@
 package breakerd;
 
+import breakerd.internal.cache.CachedValues;
+import breakerd.internal.choose.Balancer;
+import breakerd.internal.choose.Lateness;
+import breakerd.internal.repeat.RetryWatch;
 import java.time.Duration;
 import java.util.concurrent.CompletableFuture;
 

@@ -1,6 +1,7 @@
 package breakerd;
 
 import breakerd.Protocol.Progress;
+import breakerd.internal.pool.Reserve;
 import java.util.ArrayList;
 import java.util.HashMap;
 import java.util.List;

@@ -1,6 +1,8 @@
 package breakerd;
 
+import breakerd.internal.base.Futures;
 import breakerd.internal.outcome.Classifier;
+import breakerd.internal.repeat.RetryWatch;
 import java.time.Duration;
 import java.util.concurrent.ThreadLocalRandom;
 import java.util.concurrent.TimeUnit;

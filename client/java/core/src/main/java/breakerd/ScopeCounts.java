@@ -1,5 +1,6 @@
 package breakerd;
 
+import breakerd.internal.pool.Usage;
 import java.util.HashMap;
 import java.util.Map;
 

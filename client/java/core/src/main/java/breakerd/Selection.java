@@ -2,6 +2,7 @@ package breakerd;
 
 import breakerd.Protocol.Decision;
 import breakerd.Protocol.Permits;
+import breakerd.internal.base.Wire;
 
 /** Applies the copy of a decision to a call. */
 final class Selection {

@@ -1,8 +1,16 @@
 package breakerd;
 
+import breakerd.internal.base.Futures;
+import breakerd.internal.base.Threads;
 import breakerd.internal.base.Warning;
+import breakerd.internal.base.Wire;
 import breakerd.internal.outcome.Classifier;
 import breakerd.internal.outcome.Marks;
+import breakerd.internal.pool.DataSources;
+import breakerd.internal.pool.PoolSize;
+import breakerd.internal.pool.Reserve;
+import breakerd.internal.repeat.RetryWatch;
+import breakerd.internal.repeat.WatchedCall;
 import java.nio.charset.StandardCharsets;
 import java.time.Duration;
 import java.util.List;

@@ -1,5 +1,7 @@
 package breakerd;
 
+import breakerd.internal.pool.Reserve;
+import breakerd.internal.pool.ServicePool;
 import java.util.concurrent.atomic.AtomicInteger;
 
 /** The use of one pool by one service, with all names below it. The pool's lock guards it. */

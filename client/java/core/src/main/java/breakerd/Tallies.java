@@ -1,6 +1,12 @@
 package breakerd;
 
 import breakerd.Protocol.Mode;
+import breakerd.internal.base.Outbox;
+import breakerd.internal.base.ServiceNames;
+import breakerd.internal.base.Threads;
+import breakerd.internal.pool.PoolSize;
+import breakerd.internal.pool.Reserve;
+import breakerd.internal.pool.Server;
 import java.lang.ref.WeakReference;
 import java.util.Collection;
 import java.util.Map;

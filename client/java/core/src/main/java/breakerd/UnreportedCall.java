@@ -1,6 +1,8 @@
 package breakerd;
 
 import breakerd.Protocol.Terms;
+import breakerd.internal.call.ClientQueue;
+import breakerd.internal.call.StreamHistory;
 
 /** The ledger of a call that no breaker decides or counts. */
 record UnreportedCall(String name, StreamHistory streams) implements Grant.Ledger {

@@ -2,6 +2,9 @@ package breakerd;
 
 import breakerd.Attempt.Allowed;
 import breakerd.Attempt.Refused;
+import breakerd.internal.base.Threads;
+import breakerd.internal.base.Wire;
+import breakerd.internal.call.Ended;
 import java.util.HashMap;
 import java.util.HashSet;
 import java.util.LinkedHashMap;

@@ -1,5 +1,7 @@
 package breakerd;
 
+import breakerd.internal.base.Futures;
+import breakerd.internal.base.Wire;
 import java.lang.System.Logger.Level;
 import java.util.Map;
 import java.util.concurrent.CompletableFuture;

@@ -1,5 +1,7 @@
 package breakerd;
 
+import breakerd.internal.base.Futures;
+import breakerd.internal.call.Ended;
 import java.time.Duration;
 import java.util.concurrent.CancellationException;
 import java.util.concurrent.CompletableFuture;

@@ -1,5 +1,8 @@
 package breakerd;
 
+import breakerd.internal.choose.Balancer;
+import breakerd.internal.choose.Offer;
+import breakerd.internal.choose.WeightFeed;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.OptionalDouble;

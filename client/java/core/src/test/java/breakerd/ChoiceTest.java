@@ -9,6 +9,8 @@ import static org.junit.jupiter.api.Assertions.assertNotNull;
 import static org.junit.jupiter.api.Assertions.assertNull;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 
+import breakerd.internal.base.Outbox;
+import breakerd.internal.choose.WeightFeed;
 import breakerd.schedulers.NonBlockingThread;
 import java.io.IOException;
 import java.net.ConnectException;

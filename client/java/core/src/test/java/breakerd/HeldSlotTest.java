@@ -7,6 +7,7 @@ import static org.junit.jupiter.api.Assertions.assertThrows;
 
 import breakerd.Protocol.Limits;
 import breakerd.Protocol.Mode;
+import breakerd.internal.pool.PoolSize;
 import java.io.IOException;
 import java.nio.file.Path;
 import java.time.Duration;

@@ -8,6 +8,9 @@ import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import breakerd.Protocol.Limits;
 import breakerd.Protocol.Mode;
+import breakerd.internal.pool.PoolSize;
+import breakerd.internal.pool.Reserve;
+import breakerd.internal.pool.Usage;
 import java.lang.ref.WeakReference;
 import java.lang.reflect.Proxy;
 import java.net.http.HttpResponse;

@@ -4,6 +4,9 @@ import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
+import breakerd.internal.pool.PoolSize;
+import breakerd.internal.pool.Reserve;
+import breakerd.internal.pool.Usage;
 import java.lang.ref.WeakReference;
 import java.nio.file.Path;
 import java.time.Duration;

@@ -1,5 +1,6 @@
 package breakerd;
 
+import breakerd.internal.base.Threads;
 import java.io.BufferedReader;
 import java.io.IOException;
 import java.net.StandardProtocolFamily;

@@ -5,6 +5,11 @@ import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import breakerd.Protocol.Decision;
+import breakerd.internal.base.Line;
+import breakerd.internal.call.Ended;
+import breakerd.internal.link.Connection;
+import breakerd.internal.link.Question;
+import breakerd.internal.pool.PoolSize;
 import java.time.Duration;
 import java.util.Map;
 import java.util.concurrent.CountDownLatch;

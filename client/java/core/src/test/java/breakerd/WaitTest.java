@@ -9,6 +9,10 @@ import static org.junit.jupiter.api.Assertions.assertNotSame;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
+import breakerd.internal.base.Line;
+import breakerd.internal.base.Outbox;
+import breakerd.internal.base.Threads;
+import breakerd.internal.link.Connection;
 import breakerd.schedulers.NonBlockingThread;
 import java.io.IOException;
 import java.nio.file.Path;

@@ -1,0 +1,2 @@
+/** The last good results, for fallbacks. */
+package breakerd.internal.cache;

@@ -1,0 +1,2 @@
+/** The instances of a service, and their weights. */
+package breakerd.internal.choose;

@@ -1,0 +1,2 @@
+/** Decides when retries and second attempts are allowed. */
+package breakerd.internal.repeat;
