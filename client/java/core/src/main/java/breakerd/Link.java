@@ -405,14 +405,14 @@ final class Link implements Agent, Connection.Listener {
   private Grant grantOrWaive(Gate gate, PoolShare use, HeldSlot loan, Line answer) {
     if (answer.text(0).equals("rejected")) {
       boolean isFinal = gate == Gate.LIFTED && revision >= Wire.OWN_REVISION;
-      return !isFinal && gate.waives(Rejection.of(answer, 2)) ? use.tally.allowWaived(loan) : grant(use, loan, answer, false);
+      return !isFinal && Rejection.of(answer, 2).isWaivedBy(gate) ? use.tally.allowWaived(loan) : grant(use, loan, answer, false);
     } else if (!gate.passesTrips()) {
       return grant(use, loan, answer, false);
     }
     try {
       return grant(use, loan, answer, true);
     } catch (RejectedException rejected) {
-      if (gate.waives(rejected.rejection)) {
+      if (rejected.rejection.isWaivedBy(gate)) {
         return use.tally.allowWaived(loan);
       }
       use.tally.countRejection();

@@ -5,6 +5,7 @@ import breakerd.internal.base.Wire;
 import java.io.Serializable;
 import java.time.Duration;
 import java.time.temporal.ChronoUnit;
+import java.util.Set;
 import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.concurrent.atomic.AtomicLong;
 
@@ -66,10 +67,16 @@ final class Protocol {
    */
   record Rejection(String service, String state, String code, String evidence, Duration retryAfter, String reason)
       implements Serializable {
+    private static final Set<String> LIMITS = Set.of("max_concurrent", "pool_full", "pool_wait", "calls_overdue", "drill");
+
     static Rejection of(Line line, int from) {
       Duration wait = line.text(from + 4).isEmpty() ? null : Duration.of(line.number(from + 4), ChronoUnit.MICROS);
       return new Rejection(
           line.text(from), line.text(from + 1), line.text(from + 2), line.text(from + 3), wait, line.text(from + 5));
+    }
+
+    boolean isWaivedBy(Gate gate) {
+      return !state.equals("forced_open") && (gate == Gate.HONOURED || gate == Gate.LIFTED && !LIMITS.contains(code));
     }
   }
 
