@@ -6,6 +6,7 @@ import breakerd.internal.base.Outbox;
 import breakerd.internal.base.ServiceNames;
 import breakerd.internal.cache.FallbackStore;
 import breakerd.internal.call.ClientQueue;
+import breakerd.internal.call.Gate;
 import breakerd.internal.call.StreamHistory;
 import breakerd.internal.choose.Balancer;
 import breakerd.internal.choose.Weight;

@@ -16,6 +16,7 @@ import breakerd.internal.base.Warning;
 import breakerd.internal.base.Wire;
 import breakerd.internal.cache.FallbackStore;
 import breakerd.internal.call.Ended;
+import breakerd.internal.call.Gate;
 import breakerd.internal.choose.Balancer;
 import breakerd.internal.choose.Weight;
 import breakerd.internal.choose.WeightFeed;

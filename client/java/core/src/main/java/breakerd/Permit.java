@@ -5,6 +5,7 @@ import breakerd.internal.base.Futures;
 import breakerd.internal.base.Warning;
 import breakerd.internal.call.BodyClock;
 import breakerd.internal.call.Ended;
+import breakerd.internal.call.Gate;
 import breakerd.internal.call.QueueClock;
 import breakerd.internal.call.StreamStrikes;
 import breakerd.internal.call.UploadClock;

@@ -9,6 +9,7 @@ import breakerd.internal.pool.Reserve.Admission;
 import breakerd.internal.pool.Reserve.Ending;
 import breakerd.internal.pool.ServicePool;
 import breakerd.internal.pool.ServicePool.Connections;
+import breakerd.internal.pool.Slots;
 import breakerd.internal.pool.Usage;
 import java.util.ArrayList;
 import java.util.HashSet;

@@ -3,6 +3,7 @@ package breakerd;
 import breakerd.internal.base.Wire;
 import breakerd.internal.pool.Reserve;
 import breakerd.internal.pool.ServicePool;
+import breakerd.internal.pool.Slots;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.concurrent.atomic.AtomicInteger;

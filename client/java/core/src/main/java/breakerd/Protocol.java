@@ -2,6 +2,7 @@ package breakerd;
 
 import breakerd.internal.base.Line;
 import breakerd.internal.base.Wire;
+import breakerd.internal.call.Gate;
 import java.io.Serializable;
 import java.time.Duration;
 import java.time.temporal.ChronoUnit;

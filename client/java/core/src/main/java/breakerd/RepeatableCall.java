@@ -1,6 +1,7 @@
 package breakerd;
 
 import breakerd.internal.cache.CachedValues;
+import breakerd.internal.call.Gate;
 import breakerd.internal.choose.Balancer;
 import breakerd.internal.choose.Lateness;
 import breakerd.internal.repeat.RetryWatch;

@@ -1,5 +1,6 @@
 package breakerd;
 
+import breakerd.internal.pool.Slots;
 import java.util.concurrent.atomic.AtomicReferenceArray;
 import java.util.function.Consumer;
 

@@ -3,6 +3,7 @@ package breakerd;
 import breakerd.Protocol.Decision;
 import breakerd.Protocol.Permits;
 import breakerd.internal.base.Wire;
+import breakerd.internal.call.Gate;
 
 /** Applies the copy of a decision to a call. */
 final class Selection {

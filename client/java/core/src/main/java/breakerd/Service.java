@@ -4,6 +4,7 @@ import breakerd.internal.base.Futures;
 import breakerd.internal.base.Threads;
 import breakerd.internal.base.Warning;
 import breakerd.internal.base.Wire;
+import breakerd.internal.call.Gate;
 import breakerd.internal.outcome.Classifier;
 import breakerd.internal.outcome.Marks;
 import breakerd.internal.pool.DataSources;

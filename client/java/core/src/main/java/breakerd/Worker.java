@@ -1,5 +1,6 @@
 package breakerd;
 
+import breakerd.internal.pool.Slots;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ExecutionException;
 

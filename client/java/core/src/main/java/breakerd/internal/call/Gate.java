@@ -1,7 +1,7 @@
-package breakerd;
+package breakerd.internal.call;
 
 /** What may reject a call. */
-enum Gate {
+public enum Gate {
   /** The breaker, overrides, drills and limits. */
   BREAKER,
   /** Only this process's limits. The agent does not get the outcome. */
@@ -11,7 +11,7 @@ enum Gate {
   /** Only a forced-open breaker, because an outer guard's permit covers the call. */
   HONOURED;
 
-  boolean passesTrips() {
+  public boolean passesTrips() {
     return this == LIFTED || this == HONOURED;
   }
 }

@@ -1,48 +1,48 @@
-package breakerd;
+package breakerd.internal.pool;
 
 import java.util.concurrent.atomic.AtomicLongArray;
 
 /** Counts a few calls of a pool without its lock, at the cost of one uncontended atomic operation. Each slot holds an id. */
-final class Slots {
-  static final int NONE = -1;
-  static final int COUNT_MAX = 16;
+public final class Slots {
+  public static final int NONE = -1;
+  public static final int COUNT_MAX = 16;
 
   /** Each slot has its own cache line, apart from that of the array's length. */
-  static final int STRIDE = 8;
+  public static final int STRIDE = 8;
 
-  final int count;
+  public final int count;
 
   private final AtomicLongArray ids;
 
-  Slots(int most) {
+  public Slots(int most) {
     count = Integer.highestOneBit(Math.min(most, COUNT_MAX));
     ids = new AtomicLongArray((count + 1) * STRIDE);
   }
 
   /** Returns this thread's slot, or {@link #NONE} if it is taken. */
-  int take(long id) {
+  public int take(long id) {
     int slot = (1 + ((int) Thread.currentThread().getId() & count - 1)) * STRIDE;
     return count > 0 && ids.compareAndSet(slot, 0, id) ? slot : NONE;
   }
 
-  void free(int slot) {
+  public void free(int slot) {
     ids.setRelease(slot, 0);
   }
 
-  int taken() {
+  public int taken() {
     return count - takenBy(0);
   }
 
   /** Returns the id of a name, whose upper half is that of its service. */
-  static long id(int service, int name) {
+  public static long id(int service, int name) {
     return (long) service << Integer.SIZE | Integer.toUnsignedLong(name);
   }
 
-  int takenBy(long id) {
+  public int takenBy(long id) {
     return matching(id, 0);
   }
 
-  int takenByService(int service) {
+  public int takenByService(int service) {
     return matching(service, Integer.SIZE);
   }
 
