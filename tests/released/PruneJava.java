@@ -23,8 +23,8 @@ import javax.tools.ToolProvider;
  * Removes the tests that use internals from a release's Java tests, and prints their names.
  *
  * <p>The arguments are the release's source path, the class path of its dependencies, and the test files. An import or a
- * member of a test class is removed if it uses a package-private part of the library, or a member that was removed. All
- * tests of a class depend on its setup methods.
+ * member of a test class is removed if it uses a package-private part of the library, a package below {@code breakerd.internal},
+ * or a member that was removed. All tests of a class depend on its setup methods.
  */
 final class PruneJava {
   private record Member(TreePath path, Element element, Set<Element> uses) {
@@ -93,7 +93,8 @@ final class PruneJava {
         return true;
       }
       if (element instanceof PackageElement owner) {
-        return !isPublic && owner.getQualifiedName().toString().startsWith("breakerd");
+        String name = owner.getQualifiedName().toString();
+        return name.startsWith("breakerd.internal") || !isPublic && name.startsWith("breakerd");
       }
       isPublic &= element.getModifiers().contains(Modifier.PUBLIC) || element.getModifiers().contains(Modifier.PROTECTED);
     }
