@@ -7,11 +7,12 @@
     <version>0.2.4</version>
   </parent>
   <artifactId>breakerd-balancer-tests</artifactId>
-  <description>Tests the balancers for gRPC and Spring Cloud with a real agent. The profiles select other versions</description>
+  <description>Tests the balancers for gRPC and Spring with a real agent. The profiles select other versions</description>
   <properties>
     <boot.version>3.5.16</boot.version>
     <cloud.version>2025.0.0</cloud.version>
     <grpc.version>1.60.0</grpc.version>
+    <recipe.phase>test</recipe.phase>
     <argLine>-XX:TieredStopAtLevel=1</argLine>
   </properties>
   <dependencyManagement>
@@ -51,6 +52,19 @@
       <version>${project.version}</version>
     </dependency>
     <dependency>
+      <groupId>breakerd</groupId>
+      <artifactId>breakerd-httpclient5</artifactId>
+      <version>${project.version}</version>
+    </dependency>
+    <dependency>
+      <groupId>org.apache.httpcomponents.client5</groupId>
+      <artifactId>httpclient5</artifactId>
+    </dependency>
+    <dependency>
+      <groupId>io.github.openfeign</groupId>
+      <artifactId>feign-hc5</artifactId>
+    </dependency>
+    <dependency>
       <groupId>io.grpc</groupId>
       <artifactId>grpc-netty-shaded</artifactId>
     </dependency>
@@ -85,6 +99,39 @@
   </dependencies>
   <build>
     <directory>target/${boot.version}</directory>
+    <plugins>
+      <!-- Spring uses Apache's client wherever it finds it, so only the recipe's test has it on the class path. -->
+      <plugin>
+        <artifactId>maven-surefire-plugin</artifactId>
+        <executions>
+          <execution>
+            <id>default-test</id>
+            <configuration>
+              <excludes>
+                <exclude>**/ApacheRecipeTest*</exclude>
+              </excludes>
+              <classpathDependencyExcludes>
+                <exclude>org.apache.httpcomponents.client5:httpclient5</exclude>
+                <exclude>io.github.openfeign:feign-hc5</exclude>
+              </classpathDependencyExcludes>
+            </configuration>
+          </execution>
+          <execution>
+            <id>recipe</id>
+            <phase>${recipe.phase}</phase>
+            <goals>
+              <goal>test</goal>
+            </goals>
+            <configuration>
+              <includes>
+                <include>**/ApacheRecipeTest.java</include>
+              </includes>
+              <argLine>${argLine} -Djdk.net.hosts.file=src/test/resources/hosts</argLine>
+            </configuration>
+          </execution>
+        </executions>
+      </plugin>
+    </plugins>
   </build>
   <profiles>
     <profile>
@@ -92,6 +139,8 @@
       <properties>
         <boot.version>3.3.13</boot.version>
         <cloud.version>2023.0.5</cloud.version>
+        <!-- The recipe needs Boot 3.5. -->
+        <recipe.phase>none</recipe.phase>
       </properties>
     </profile>
     <profile>
@@ -101,6 +150,12 @@
         <cloud.version>2026.0.0</cloud.version>
         <grpc.version>1.85.1</grpc.version>
       </properties>
+      <dependencies>
+        <dependency>
+          <groupId>org.springframework.boot</groupId>
+          <artifactId>spring-boot-starter-restclient</artifactId>
+        </dependency>
+      </dependencies>
     </profile>
   </profiles>
 </project>
