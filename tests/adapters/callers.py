@@ -14,6 +14,7 @@ connections, and retries only as it does by default.
 | `serial=1` | no two calls will overlap |
 | `pool` | the most connections to a host; further requests queue |
 | `retries` | the client's own retries must cover a `status` of 503, or a lost `connection` |
+| `resend=0` | a client that sends a POST again by default, after a lost connection, is told not to |
 | `named=1` | a request's service is the parameter `service` of its query |
 | `hook=errors` | an interceptor that is added after the guard fails a call at any exception that is not the client's own |
 | `hook=bodies` | such an interceptor logs bodies, unless they say that they can be read only once |

@@ -12,9 +12,9 @@ TIMEOUT = 2.0  # Seconds.
 RATE, LATENCY = 10, 0.25  # Of overlapping calls, a second and in seconds.
 SMALL_POOL, WAITING_MAX = 5, 100
 
-# The most lost calls while the adapter leaves a sick pod: of 20 serial calls, or of 60 overlapping ones. All those that
-# begin before the first timeout can be lost to a pod that gives no answer.
-SERIAL_MAX, QUICK_MAX, UNANSWERED_MAX = 3, 12, 30
+# The most lost calls while the adapter leaves a sick pod: of 20 serial calls, or of 60 overlapping ones. If a pod gives no
+# answer, one HTTP/2 connection can take all 20 that begin before the first timeout.
+SERIAL_MAX, OVERLAPPING_MAX, MULTIPLEXED_MAX = 3, 10, 30
 # The same afterwards, of 20 or 30 calls. A test of the pod costs one, and a new connection can meet it again.
 LATER_MAX = 3
 BOTH = (False, True)
@@ -71,13 +71,19 @@ async def forced_open_pod(trial: Trial) -> None:
     await trial.serial(20)
 
 
-async def lost_address(trial: Trial) -> None:
-    """The last address is silent from the start, and each call needs a new connection. The plain client may never dial it."""
-    trial.service.set_fault(trial.service.pods[-1], Fault.SILENT)
+async def lost_address(trial: Trial, fault: Fault) -> None:
+    """The last address is lost from the start, and each call needs a new connection. The plain client may never dial it."""
+    trial.service.set_fault(trial.service.pods[-1], fault)
     trial.phase = "leaving"
     leaving = await trial.start_steadily(RATE, 10, {"timeout": TIMEOUT})
     trial.phase = "later"
     await asyncio.gather(leaving, trial.steady(RATE, 10, timeout=TIMEOUT))
+
+
+def avoids_and_shows_it(guarded: Trial, twin: Trial) -> Iterator[str]:
+    yield from within({"later": 8}, guarded, twin)
+    if f"{guarded.service.pods[-1].address}:{guarded.service.port}" not in str(guarded.status):
+        yield "the agent does not show the address"
 
 
 async def hang_behind_a_small_pool(trial: Trial) -> None:
@@ -123,7 +129,7 @@ def cases() -> Iterator[Case]:
     for fault, has_one_address, is_http2, overlaps in itertools.product(Fault, BOTH, BOTH, BOTH):
         addresses, protocol = "one-address" if has_one_address else "four-addresses", "h2" if is_http2 else "h1"
         is_unanswered = fault in (Fault.HANGS, Fault.SILENT)
-        leaving = (UNANSWERED_MAX if is_unanswered else QUICK_MAX) if overlaps else SERIAL_MAX
+        leaving = (MULTIPLEXED_MAX if is_unanswered and is_http2 else OVERLAPPING_MAX) if overlaps else SERIAL_MAX
         yield balancing(
             f"sick-pod/{fault.value}/{addresses}/{'overlapping' if overlaps else 'serial'}/{protocol}",
             partial(sick_pod, fault=fault, overlaps=overlaps),
@@ -137,8 +143,10 @@ def cases() -> Iterator[Case]:
     for is_http2 in BOTH:
         name, judge = f"forced-open/{'h2' if is_http2 else 'h1'}", partial(within, {"warm-up": 0, "later": 0})
         yield balancing(name, forced_open_pod, judge, Layout(is_http2=is_http2), {"serial": 1})
-    yield balancing("lost-address", lost_address, partial(within, {"later": 8}), Layout(requests_per_connection=1))
+    for fault in (Fault.REFUSES, Fault.SILENT):
+        script = partial(lost_address, fault=fault)
+        yield balancing(f"lost-address/{fault.value}", script, avoids_and_shows_it, Layout(requests_per_connection=1))
     yield Case("hang-behind-a-small-pool", hang_behind_a_small_pool, frees_its_callers, client={"pool": SMALL_POOL})
     for (body, source), is_http2 in itertools.product({"bytes": None, "one-shot": "once"}.items(), BOTH):
         name = f"resets-under-load/{body}/{'h2' if is_http2 else 'h1'}"
-        yield Case(name, partial(resets_under_load, source=source), shows_the_resets, Layout(is_http2=is_http2))
+        yield Case(name, partial(resets_under_load, source=source), shows_the_resets, Layout(is_http2=is_http2), {"resend": 0})

@@ -9,10 +9,9 @@ import json
 import os
 import ssl
 import subprocess
-from collections.abc import AsyncIterator, Mapping
+from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack, asynccontextmanager
 from pathlib import Path
-from typing import Any
 
 from adapters import Adapter
 from callers import Caller
@@ -65,7 +64,7 @@ class Stage:
             yield trial
             await caller.ask("close", client=client)
             if mode != "plain":
-                trial.status = await self._status(trial.name)
+                trial.status = json.loads(await self.breakerctl("status", trial.name))["services"][0]
         finally:
             service.close()
 
@@ -98,10 +97,6 @@ class Stage:
     async def _wait_for_agent(self) -> None:
         while not await self.breakerctl("status"):  # noqa: ASYNC110 - another process has no event
             await asyncio.sleep(0.1)
-
-    async def _status(self, service: str) -> Mapping[str, Any]:
-        status: Mapping[str, Any] = json.loads(await self.breakerctl("status", service))["services"][0]
-        return status
 
     def _tls_context(self, protocol: str) -> ssl.SSLContext:
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)

@@ -36,7 +36,7 @@ async def async_pieces(length):
 class Caller:
     is_async = False
 
-    def __init__(self, mode, http2, serial=None, pool=None, retries=None, named=None, hook=None, guard=None):
+    def __init__(self, mode, http2, serial=None, pool=None, retries=None, named=None, hook=None, guard=None, **_):
         refuse_if(hook or (http2 == "1" and not (self.is_async or serial)))
         self.client = None if mode == "plain" else breakerd.Client()
         self.balance, self.guards_each, self.unread = mode == "balanced", guard, []
@@ -94,7 +94,7 @@ class Requests(Caller):
 
 class Httpx(Caller):
     def open(self, is_http2, pool, retries):
-        refuse_if(retries)
+        refuse_if(retries or (pool and not self.is_async))
         httpx = importlib.import_module(sys.argv[1].removesuffix("-async"))
         limits = httpx.Limits(max_connections=pool or IDLE_MAX, max_keepalive_connections=IDLE_MAX)
         kind, context = httpx.AsyncClient if self.is_async else httpx.Client, ssl.create_default_context(cafile=TRUST)

@@ -26,7 +26,7 @@ final class OkHttpSender extends Sender {
   OkHttpSender(Map<String, String> settings) throws IOException {
     super(settings);
     OkHttpClient plain = new OkHttpClient.Builder().sslSocketFactory(trust.sslSocketFactory(), trust.trustManager())
-        .connectionPool(new ConnectionPool(IDLE_MAX, 5, TimeUnit.MINUTES)).build();
+        .connectionPool(new ConnectionPool(IDLE_MAX, 5, TimeUnit.MINUTES)).retryOnConnectionFailure(!is("resend", "0")).build();
     shared = is("guard", "each") ? plain : guard(plain);
   }
 
