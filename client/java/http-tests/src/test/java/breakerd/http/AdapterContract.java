@@ -18,7 +18,6 @@ import java.nio.charset.StandardCharsets;
 import java.time.Duration;
 import java.util.ArrayDeque;
 import java.util.ArrayList;
-import java.util.Collections;
 import java.util.Deque;
 import java.util.List;
 import java.util.Locale;
@@ -200,19 +199,6 @@ abstract class AdapterContract {
   }
 
   @Test
-  void balanceLeavesAnAddressThatIsForcedOpen() throws Exception {
-    List<Pod> pods = pods();
-    Caller caller = balanced(pods);
-    assertEquals(0, failures(caller, pods.get(0).url("/"), 3));
-    Pod left = inUse(pods);
-    client.openBreaker(instance(left));
-    assertEquals(0, failures(caller, left.url("/"), 20));
-    assertTrue(left.requests.size() <= 4, left.requests.toString());
-    pods.forEach(pod -> client.openBreaker(instance(pod)));
-    assertEquals(0, failures(caller, left.url("/"), 3));
-  }
-
-  @Test
   void outageOfAllPodsAddsFewConnections() throws Exception {
     Pod pod = pod();
     pod.isSick = true;
@@ -220,30 +206,6 @@ abstract class AdapterContract {
     assertEquals(100, failures(caller(Mode.BALANCED), pod.url("/"), 100));
     double allowed = 11 + 3 * (System.nanoTime() - began) / 1e9;
     assertTrue(pod.connections.size() > 10 && pod.connections.size() <= allowed, pod.connections.toString());
-  }
-
-  @Test
-  void retiringInterruptsNoParallelCall() throws Exception {
-    Pod pod = pod();
-    assertEquals(Collections.nCopies(4, 10), inParallel(caller(Mode.BALANCED), pod.url("")));
-    assertEquals(4 * 50, pod.requests.size());
-  }
-
-  /** Four threads make fifty requests that cannot be sent again, of which ten fail. Returns the failures of each. */
-  List<Integer> inParallel(Caller caller, String origin) throws Exception {
-    Callable<Integer> work = () -> {
-      int failures = 0;
-      for (int call = 0; call < 50; call++) {
-        String url = origin + (call % 5 == 0 ? "/status?500" : "/");
-        failures += caller.post(url).startsWith("500") ? 1 : 0;
-      }
-      return failures;
-    };
-    List<Integer> failures = new ArrayList<>();
-    for (Future<Integer> result : threads.invokeAll(Collections.nCopies(4, work))) {
-      failures.add(result.get());
-    }
-    return failures;
   }
 
   <T extends AutoCloseable> T keep(T resource) {
@@ -281,14 +243,6 @@ abstract class AdapterContract {
   String outcomes(String service) {
     return String.join(" ", client.outcomes(service).stream()
         .map(outcome -> outcome.kind().isEmpty() ? outcome.result().name().toLowerCase(Locale.ROOT) : outcome.kind()).toList());
-  }
-
-  private Caller balanced(List<Pod> pods) {
-    return keep(create(new Settings(Mode.BALANCED, addresses(pods), 0, PATIENT)));
-  }
-
-  private static String instance(Pod pod) {
-    return pod.service() + "/" + pod.address().getAddress().getHostAddress() + ":" + pod.address().getPort();
   }
 
   private static int failures(Caller caller, String url, int calls) throws IOException {

@@ -27,6 +27,7 @@ import org.apache.hc.client5.http.HttpHostConnectException;
 import org.apache.hc.client5.http.classic.methods.HttpUriRequestBase;
 import org.apache.hc.client5.http.config.RequestConfig;
 import org.apache.hc.client5.http.impl.DefaultHttpRequestRetryStrategy;
+import org.apache.hc.client5.http.impl.cache.CachingHttpClients;
 import org.apache.hc.client5.http.impl.classic.CloseableHttpClient;
 import org.apache.hc.client5.http.impl.classic.HttpClientBuilder;
 import org.apache.hc.client5.http.impl.io.PoolingHttpClientConnectionManagerBuilder;
@@ -125,6 +126,22 @@ class HttpClientTest extends AdapterContract {
     http.close();
     assertThrows(IllegalStateException.class, () -> caller.status(pod.url("/")));
     assertEquals("success", outcomes(pod.service()));
+  }
+
+  @Test
+  void cacheHitIsNeitherCountedNorRejected() throws Exception {
+    Pod pod = pod();
+    var pool = PoolingHttpClientConnectionManagerBuilder.create().setDnsResolver(new FixedResolver(LOOPBACK)).build();
+    HttpClientBuilder caching = CachingHttpClients.custom().setConnectionManager(pool);
+    Caller caller = keep(new ApacheCaller(new HttpClientBreaker(client).balance().guard(caching).build()));
+    for (String path : List.of("/cached", "/cached", "/status?500")) {
+      caller.status(pod.url(path));
+    }
+    client.openBreaker(pod.service());
+    assertEquals(200, caller.status(pod.url("/cached")));
+    assertEquals(0, client.rejections(pod.service()));
+    assertThrows(HttpHostConnectException.class, () -> caller.get(pod.url("/")));
+    assertEquals("success http_500", outcomes(pod.service()));
   }
 
   @Test

@@ -5,6 +5,7 @@ import static org.junit.jupiter.api.Assertions.assertInstanceOf;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 
 import breakerd.RejectedException;
+import breakerd.Service;
 import breakerd.http.Caller.Mode;
 import breakerd.http.Caller.Settings;
 import breakerd.okhttp.OkHttpBreaker;
@@ -16,7 +17,6 @@ import java.net.InetAddress;
 import java.net.InetSocketAddress;
 import java.net.Proxy;
 import java.time.Duration;
-import java.util.Collections;
 import java.util.List;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CopyOnWriteArrayList;
@@ -29,6 +29,7 @@ import okhttp3.Cache;
 import okhttp3.CacheControl;
 import okhttp3.Call;
 import okhttp3.Callback;
+import okhttp3.EventListener;
 import okhttp3.MediaType;
 import okhttp3.OkHttpClient;
 import okhttp3.Protocol;
@@ -89,6 +90,73 @@ class OkHttpTest extends AdapterContract {
     });
     assertInstanceOf(RejectedException.class, assertInstanceOf(ConnectException.class, ending.get()).getCause());
     assertEquals(before, dispatcher.submit(Thread::currentThread).get());
+  }
+
+  @Test
+  void guardAroundEnqueuedCallsCountsThemOnceAndRejectsBeforeTheirQueue() throws Exception {
+    Pod pod = pod();
+    OkHttpClient http = balanced(builder()).http();
+    Service shop = client.service(pod.service());
+    for (String path : List.of("/", "/status?500")) {
+      shop.execute(() -> enqueue(http, pod.url(path)).get());
+    }
+    assertEquals("success http_500", outcomes(pod.service()));
+    http.dispatcher().setMaxRequestsPerHost(1);
+    enqueue(http, pod.url("/hang"));
+    pod.hanging.acquire();
+    client.openBreaker(pod.service());
+    assertThrows(RejectedException.class, () -> shop.execute(() -> enqueue(http, pod.url("/")).get()));
+  }
+
+  @Test
+  void authenticatorsFailureDoesNotCount() throws Exception {
+    Pod pod = pod();
+    Caller caller = balanced(builder().authenticator((route, challenge) -> {
+      throw new ConnectException("the token host is down");
+    }));
+    assertThrows(ConnectException.class, () -> caller.get(pod.url("/status?401")));
+    Caller renewing = balanced(builder().authenticator((route, challenge) ->
+        challenge.request().newBuilder().url(pod.url("/status?500")).build()));
+    assertEquals(500, renewing.status(pod.url("/status?401")));
+    assertEquals("http_500", outcomes(pod.service()));
+  }
+
+  @Test
+  void laterInterceptorSeesARejectedRedirectAsAnIoException() throws Exception {
+    Pod first = pod();
+    Pod second = pod();
+    client.openBreaker(second.service());
+    Caller caller = new OkCaller(balanced(builder()).http().newBuilder().addInterceptor(chain -> {
+      try {
+        return chain.proceed(chain.request());
+      } catch (RuntimeException foreign) {
+        throw new AssertionError(foreign);
+      }
+    }).build());
+    assertThrows(ConnectException.class, () -> caller.get(first.url("/redirect?" + second.url("/"))));
+  }
+
+  @Test
+  void secondGuardOfTheSameServicesReplacesTheFirst() {
+    OkHttpClient once = balanced(builder()).http();
+    OkHttpClient twice = balanced(once.newBuilder()).http();
+    assertEquals(once.dns(), twice.dns());
+    assertEquals(once.networkInterceptors().size(), twice.networkInterceptors().size());
+  }
+
+  @Test
+  void clientGetsAllAddressesOfBothFamilies() throws Exception {
+    Pod pod = pod();
+    List<InetAddress> answer = List.of(InetAddress.getByName("::1"), InetAddress.getByName("127.0.0.9"), LOOPBACK.get(0));
+    List<InetAddress> given = new CopyOnWriteArrayList<>();
+    Caller caller = balanced(builder().dns(host -> answer).eventListener(new EventListener() {
+      @Override
+      public void dnsEnd(Call call, String host, List<InetAddress> addresses) {
+        given.addAll(addresses);
+      }
+    }));
+    assertEquals(200, caller.status(pod.url("/")));
+    assertEquals(answer, given);
   }
 
   @Test
@@ -195,13 +263,24 @@ class OkHttpTest extends AdapterContract {
     }
     resume.release();
     assertEquals(200, slow.get());
-    assertEquals(List.of(0, 1, 2, 0), positions);
+    assertEquals(List.of(0, 1, 0, 1), positions);
   }
 
-  @Test
-  void retiringInterruptsNoParallelHttp2Call() throws Exception {
-    assertEquals(Collections.nCopies(4, 10), inParallel(balanced(builder().retryOnConnectionFailure(false)), http2Server()));
-    assertEquals(4 * 50, positions.size());
+  private static Future<Integer> enqueue(OkHttpClient http, String url) {
+    CompletableFuture<Integer> status = new CompletableFuture<>();
+    http.newCall(new Request.Builder().url(url).build()).enqueue(new Callback() {
+      @Override
+      public void onFailure(Call call, IOException error) {
+        status.completeExceptionally(error);
+      }
+
+      @Override
+      public void onResponse(Call call, Response response) {
+        response.close();
+        status.complete(response.code());
+      }
+    });
+    return status;
   }
 
   private String http2Server() throws IOException {

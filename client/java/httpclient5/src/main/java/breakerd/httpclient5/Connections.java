@@ -72,7 +72,7 @@ record Connections(HttpBalancer balancer) implements ExecChainHandler, HttpRespo
       return Optional.empty();
     }
     HttpExchange exchange = balancer.exchange(call, endpoint, remote, false);
-    exchange.reportSkipped();
+    call.reportSkipped(remote);
     exchange.begin(sent);
     return Optional.of(exchange);
   }

@@ -7,7 +7,9 @@ import breakerd.internal.http.HttpBalancer;
 import breakerd.internal.http.HttpCall;
 import breakerd.internal.http.HttpTarget;
 import java.io.IOException;
+import java.util.Objects;
 import java.util.function.Function;
+import java.util.stream.Stream;
 import org.apache.hc.client5.http.DnsResolver;
 import org.apache.hc.client5.http.HttpHostConnectException;
 import org.apache.hc.client5.http.classic.ExecChain;
@@ -52,7 +54,7 @@ public final class HttpClientBreaker {
 
   /** Returns a breaker that also retires bad connections. To avoid sick addresses, it needs its {@link #resolver} too. */
   public HttpClientBreaker balance() {
-    return new HttpClientBreaker(client, name, new HttpBalancer());
+    return new HttpClientBreaker(client, name, HttpBalancer.ofProcess());
   }
 
   /** Returns a resolver for the connection manager. With {@link #balance}, it orders the given one's answers by weight. */
@@ -60,10 +62,19 @@ public final class HttpClientBreaker {
     return balancer == null ? resolver : new OrderedResolver(balancer, resolver);
   }
 
-  /** Adds the guard to a builder, and returns that. It replaces none of the builder's settings. */
+  /**
+   * Adds the guard to a builder, and returns that. It replaces none of the builder's settings.
+   *
+   * <p>A caching client is guarded behind its cache, which answers without a permit and takes a rejection for a refused
+   * connection. Each request that passes the cache is then a call of its own, also a redirect or a retry.
+   */
   public HttpClientBuilder guard(HttpClientBuilder builder) {
-    builder.addExecInterceptorFirst("breakerd", this::call)
-        .addExecInterceptorBefore(ChainElement.CONNECT.name(), "breakerd-request", this::request)
+    if (hasCache(builder)) {
+      builder.addExecInterceptorBefore(ChainElement.CONNECT.name(), "breakerd", this::call);
+    } else {
+      builder.addExecInterceptorFirst("breakerd", this::call);
+    }
+    builder.addExecInterceptorBefore(ChainElement.CONNECT.name(), "breakerd-request", this::request)
         .addRequestInterceptorLast((request, entity, context) -> Entities.observeUpload(request));
     if (balancer != null) {
       Connections connections = new Connections(balancer);
@@ -71,6 +82,12 @@ public final class HttpClientBreaker {
           .addResponseInterceptorLast(connections);
     }
     return builder;
+  }
+
+  /** The cache is an optional module. */
+  private static boolean hasCache(HttpClientBuilder builder) {
+    return Stream.<Class<?>>iterate(builder.getClass(), Objects::nonNull, Class::getSuperclass)
+        .anyMatch(type -> type.getName().equals("org.apache.hc.client5.http.impl.cache.CachingHttpClientBuilder"));
   }
 
   private ClassicHttpResponse call(ClassicHttpRequest request, ExecChain.Scope scope, ExecChain chain)
@@ -99,7 +116,7 @@ public final class HttpClientBreaker {
     try {
       return chain.proceed(request, scope);
     } catch (IOException error) {
-      call.reportUnreachable(error);
+      call.reportUnreachable(error, Integer.MAX_VALUE);
       throw error;
     } finally {
       Entities.restoreUpload(request);

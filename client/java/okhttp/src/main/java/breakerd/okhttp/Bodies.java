@@ -109,6 +109,11 @@ final class Bodies {
     }
 
     @Override
+    public boolean isOneShot() {
+      return source.isOneShot();
+    }
+
+    @Override
     public void writeTo(BufferedSink connection) throws IOException {
       BufferedSink sink = Okio.buffer(new ForwardingSink(connection) {
         @Override

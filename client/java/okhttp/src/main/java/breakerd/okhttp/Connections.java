@@ -5,169 +5,124 @@ import breakerd.internal.http.HttpCall;
 import breakerd.internal.http.HttpExchange;
 import java.io.IOException;
 import java.lang.System.Logger.Level;
+import java.net.Inet6Address;
 import java.net.InetAddress;
 import java.net.Proxy;
 import java.net.Socket;
 import java.net.UnknownHostException;
+import java.util.ArrayList;
 import java.util.List;
-import java.util.Map;
-import java.util.Set;
-import java.util.WeakHashMap;
-import java.util.concurrent.ConcurrentHashMap;
-import java.util.concurrent.atomic.AtomicBoolean;
+import okhttp3.Call;
 import okhttp3.Connection;
 import okhttp3.Dns;
-import okhttp3.Interceptor;
+import okhttp3.Interceptor.Chain;
 import okhttp3.Protocol;
-import okhttp3.Request;
 import okhttp3.Response;
 import okio.Buffer;
 import okio.ForwardingSource;
 
 /**
- * Retires OkHttp's connections. OkHttp has no hook for that, and returns a connection to its pool while the body is being read.
- * So the next call that takes a retired connection closes it, and starts again. If that call has already sent a request, or
- * others still use the connection, it sends {@code Connection: close} instead, and OkHttp lets the connection drain.
- *
- * <p><b>Invariant:</b> a connection is closed only while no other call uses it, and no request is sent twice.
+ * Balances the connections of one call. OkHttp gets all addresses of a name, in the order of their weights, and connects as it
+ * always does. So its retries, and its race between address families, stay as they are.
  */
-final class Connections implements Interceptor {
-  private static final int CLOSED = -1;
+final class Connections {
+  private static final HttpBalancer BALANCER = HttpBalancer.ofProcess();
+  private static final ThreadLocal<Connections> CURRENT = new ThreadLocal<>();
 
-  private final HttpBalancer balancer = new HttpBalancer();
+  /** Null if this OkHttp cannot be balanced. */
+  private static final Internals INTERNALS = findInternals();
 
-  private final ThreadLocal<Sending> sending = new ThreadLocal<>();
+  private final Call call;
 
-  /** The calls on each HTTP/2 connection, or {@link #CLOSED}. */
-  private final Map<Connection, Integer> users = new WeakHashMap<>();
+  /** The latest answer that the call has got. The objects are its own, so a connection's route shows who has opened it. */
+  private List<InetAddress> answer = List.of();
 
-  /** The calls that may take a connection for a redirect or a retry. They could not start again if it were closed. */
-  private final Set<Sending> continuing = ConcurrentHashMap.newKeySet();
-
-  private static final class Sending {
-    /** The connection of the latest request. It is null until one has been sent. */
-    Connection last;
-  }
-
-  /** It is unchecked, so that it passes OkHttp's own retries, which may be off or used up. */
-  private static final class Restart extends RuntimeException {
-    private static final long serialVersionUID = 1L;
-
-    Restart() {
-      super("breakerd has retired the connection before the request was sent", null, false, false);
-    }
-  }
-
-  /** OkHttp shares connections only between clients with equal resolvers, so no unguarded client uses ours. */
-  private record OrderedDns(HttpBalancer balancer, Dns resolver) implements Dns {
+  /** OkHttp shares connections only between clients with equal resolvers. So all balanced copies do, and no others. */
+  private record OrderedDns(Dns resolver) implements Dns {
     @Override
     public List<InetAddress> lookup(String host) throws UnknownHostException {
-      return balancer.order(host, resolver.lookup(host));
+      List<InetAddress> found = resolver.lookup(host);
+      Connections own = CURRENT.get();
+      return own == null ? found : own.order(host, found);
     }
   }
 
-  Dns around(Dns resolver) {
-    return new OrderedDns(balancer, resolver);
+  private Connections(Call call) {
+    this.call = call;
   }
 
-  /** Each restart removes a connection from the pool, and a new one is never retired before its first request. */
-  Response send(Chain chain) throws IOException {
-    Sending enclosing = sending.get();
-    Sending own = new Sending();
-    sending.set(own);
+  static boolean areSupported() {
+    return INTERNALS != null;
+  }
+
+  static Dns ordered(Dns resolver) {
+    return resolver instanceof OrderedDns ? resolver : new OrderedDns(resolver);
+  }
+
+  /** Lets OkHttp run a call, and reports the addresses that it has tried in vain. */
+  static Response send(Chain chain, HttpCall call) throws IOException {
+    Connections enclosing = CURRENT.get();
+    CURRENT.set(INTERNALS.knows(chain.call(), null) ? new Connections(chain.call()) : null);
     try {
       return chain.proceed(chain.request());
-    } catch (Restart retired) {
-      return send(chain);
+    } catch (IOException error) {
+      // OkHttp attaches the errors of its further attempts. A timeout of the whole call may have left some addresses untried.
+      call.reportUnreachable(error, 1 + error.getSuppressed().length);
+      throw error;
     } finally {
-      continuing.remove(own);
-      sending.set(enclosing);
+      CURRENT.set(enclosing);
     }
   }
 
-  @Override
-  public Response intercept(Chain chain) throws IOException {
-    Sending own = sending.get();
-    if (own == null) {
-      // A later interceptor has moved the call to another thread, so its end is unknown.
-      join(chain.connection(), false);
-      return chain.proceed(chain.request());
-    }
-    try {
-      if (chain.connection().route().proxy().type() == Proxy.Type.DIRECT) {
-        return exchange(chain, own);
-      }
-      balancer.noteProxy();
-      return chain.proceed(chain.request());
-    } finally {
-      own.last = chain.connection();
-      continuing.add(own);
+  /** Reports the addresses before that of a new connection, which have failed or have lost their race. */
+  static void reportSkipped(Connection connection, HttpCall call) {
+    Connections own = CURRENT.get();
+    InetAddress address = connection.route().socketAddress().getAddress();
+    if (own != null && own.answer.stream().anyMatch(each -> each == address)) {
+      call.reportSkipped(connection.route().socketAddress());
     }
   }
 
-  private Response exchange(Chain chain, Sending own) throws IOException {
+  /** Sends one request on the network, and retires its connection if that is due. */
+  static Response exchange(Chain chain, HttpCall call) throws IOException {
     Connection connection = chain.connection();
-    boolean isMultiplexed = connection.protocol() == Protocol.HTTP_2 || connection.protocol() == Protocol.H2_PRIOR_KNOWLEDGE;
-    HttpExchange exchange = balancer.exchange(HttpCall.current(), connection, connection.route().socketAddress(), isMultiplexed);
-    // A retry or a redirect stays on its own connection, and leaves the retirement to the next call.
-    boolean isRetired = connection != own.last && exchange.isRetired();
-    boolean mayClose = isRetired && own.last == null;
-    if (isMultiplexed && !join(connection, mayClose) && own.last == null) {
-      throw new Restart();
-    } else if (!isMultiplexed && mayClose) {
-      close(connection.socket());
-      throw new Restart();
+    if (connection.route().proxy().type() != Proxy.Type.DIRECT) {
+      BALANCER.noteProxy();
+      return chain.proceed(chain.request());
+    } else if (!INTERNALS.knows(chain.call(), connection)) {
+      return chain.proceed(chain.request());
     }
-    continuing.remove(own);
-    Request request = isRetired ? chain.request().newBuilder().header("Connection", "close").build() : chain.request();
-    // The upload of a duplex call can outlive its response, so its connection is only ever drained.
-    boolean leaves = isMultiplexed && (request.body() == null || !request.body().isDuplex());
-    AtomicBoolean hasLeft = new AtomicBoolean(!leaves);
+    boolean isMultiplexed = connection.protocol() == Protocol.HTTP_2 || connection.protocol() == Protocol.H2_PRIOR_KNOWLEDGE;
+    HttpExchange exchange = BALANCER.exchange(call, connection, connection.route().socketAddress(), isMultiplexed);
+    exchange.whenRetired(() -> INTERNALS.retire(connection));
     exchange.begin(System.nanoTime());
     try {
-      Response response = chain.proceed(request);
+      Response response = chain.proceed(chain.request());
       exchange.answer(response.code(), response::header);
-      return leaves ? releasing(response, connection.socket(), () -> leave(connection, hasLeft)) : response;
+      return isMultiplexed && Bodies.hasBody(response) ? endingAtLastByte(response, connection.socket()) : response;
     } catch (Throwable error) {
       exchange.fail(error);
-      leave(connection, hasLeft);
       throw error;
     }
   }
 
-  /** Counts a call on an HTTP/2 connection. Returns false instead if this call or an earlier one has closed it. */
-  private synchronized boolean join(Connection connection, boolean mayClose) {
-    int count = users.getOrDefault(connection, 0);
-    if (count == 0 && mayClose && continuing.isEmpty() && connection.route().address().dns() instanceof OrderedDns) {
-      close(connection.socket());
-      count = CLOSED;
+  private List<InetAddress> order(String host, List<InetAddress> found) throws UnknownHostException {
+    List<InetAddress> ordered = BALANCER.order(host, found);
+    if (ordered.size() < 2) {
+      return ordered;
     }
-    users.put(connection, count == CLOSED ? CLOSED : count + 1);
-    return count != CLOSED;
+    INTERNALS.forgetFailures(call, route -> route.proxy().type() == Proxy.Type.DIRECT && route.address().url().host().equals(host)
+        && route.address().dns() instanceof OrderedDns);
+    answer = new ArrayList<>();
+    for (InetAddress each : ordered) {
+      boolean hasScope = each instanceof Inet6Address scoped && scoped.getScopeId() != 0;
+      answer.add(hasScope ? each : InetAddress.getByAddress(host, each.getAddress()));
+    }
+    return answer;
   }
 
-  private void leave(Connection connection, AtomicBoolean hasLeft) {
-    if (!hasLeft.getAndSet(true)) {
-      synchronized (this) {
-        users.computeIfPresent(connection, (key, count) -> count == CLOSED ? CLOSED : count - 1);
-      }
-    }
-  }
-
-  private static void close(Socket socket) {
-    try (socket) {
-      // TLS would otherwise wait for a frozen peer until the read timeout.
-      socket.setSoTimeout(1);
-    } catch (IOException broken) {
-      System.getLogger("breakerd").log(Level.DEBUG, "a retired connection was already broken", broken);
-    }
-  }
-
-  private static Response releasing(Response response, Socket socket, Runnable release) {
-    if (!Bodies.hasBody(response)) {
-      release.run();
-      return response;
-    }
+  /** OkHttp closes a retired connection at the last byte of its last body, perhaps before the frame that ends the stream. */
+  private static Response endingAtLastByte(Response response, Socket socket) {
     return Bodies.withSource(response, new ForwardingSource(response.body().source()) {
       private long unread = response.body().contentLength();
 
@@ -178,22 +133,21 @@ final class Connections implements Interceptor {
           unread -= Math.max(read, 0);
           return read;
         } catch (IOException error) {
-          // OkHttp closes a drained connection at the last byte of its last body, perhaps before the frame that ends the stream.
           if (unread == 0 && socket.isClosed()) {
             return -1;
           }
           throw error;
         }
       }
-
-      @Override
-      public void close() throws IOException {
-        try {
-          super.close();
-        } finally {
-          release.run();
-        }
-      }
     });
+  }
+
+  private static Internals findInternals() {
+    try {
+      return Internals.find();
+    } catch (ReflectiveOperationException difference) {
+      System.getLogger("breakerd").log(Level.WARNING, "breakerd cannot balance with this OkHttp, and only guards: " + difference);
+      return null;
+    }
   }
 }

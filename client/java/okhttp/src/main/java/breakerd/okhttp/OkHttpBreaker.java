@@ -1,16 +1,11 @@
 package breakerd.okhttp;
 
 import breakerd.BreakerClient;
-import breakerd.Outcome;
 import breakerd.RejectedException;
-import breakerd.internal.http.HttpCall;
-import breakerd.internal.http.HttpTarget;
 import java.io.IOException;
 import java.net.ConnectException;
 import java.util.function.Function;
-import okhttp3.Call;
-import okhttp3.HttpUrl;
-import okhttp3.Interceptor.Chain;
+import okhttp3.Interceptor;
 import okhttp3.OkHttpClient;
 import okhttp3.Request;
 import okhttp3.Response;
@@ -18,6 +13,9 @@ import okhttp3.Response;
 /**
  * Guards the requests of an OkHttp client. A request, its redirects within the service and OkHttp's own retries are one call,
  * which ends with its body. A rejection is a {@link ConnectException} whose cause is the {@link RejectedException}.
+ *
+ * <p>After a 401 or 407, the time and the exceptions of an {@code Authenticator} are not the service's. An enqueued call shares
+ * the permit of a guard around {@code newCall}, unless a later copy of the client has another {@code EventListener}.
  */
 public final class OkHttpBreaker {
   private final BreakerClient client;
@@ -25,100 +23,59 @@ public final class OkHttpBreaker {
   /** Null if each host is a service. */
   private final Function<Request, String> name;
 
-  /** Null without {@link #balance}. */
-  private final Connections connections;
+  private final boolean balances;
+
+  /** Marks an interceptor, so that a later guard of the same services can replace it. */
+  private record Ours(Guard guard, Interceptor step) implements Interceptor {
+    @Override
+    public Response intercept(Chain chain) throws IOException {
+      return step.intercept(chain);
+    }
+  }
 
   /** Treats each host as a service, with its port unless that is the scheme's default. */
   public OkHttpBreaker(BreakerClient client) {
-    this(client, null, null);
+    this(client, null, false);
   }
 
   /** Names the service of each request with a function. If that throws or returns null, the host is the service. */
   public OkHttpBreaker(BreakerClient client, Function<Request, String> name) {
-    this(client, name, null);
+    this(client, name, false);
   }
 
-  private OkHttpBreaker(BreakerClient client, Function<Request, String> name, Connections connections) {
+  private OkHttpBreaker(BreakerClient client, Function<Request, String> name, boolean balances) {
     this.client = client;
     this.name = name;
-    this.connections = connections;
+    this.balances = balances;
   }
 
-  /** Returns a breaker that also retires bad connections, and orders the addresses of a name by weight. */
+  /**
+   * Returns a breaker that also retires bad connections, and orders the addresses of a name by weight. That needs some private
+   * fields of OkHttp. If they differ or are hidden, the breaker logs that once, and only guards.
+   */
   public OkHttpBreaker balance() {
-    return new OkHttpBreaker(client, name, new Connections());
+    return new OkHttpBreaker(client, name, Connections.areSupported());
   }
 
-  /** Returns a guarded client with the same settings, pool and dispatcher. The guard runs inside its application interceptors. */
+  /**
+   * Returns a guarded client with the same settings, pool and dispatcher. The guard runs inside its application interceptors, and
+   * replaces an earlier one with the same client and names.
+   */
   public OkHttpClient guard(OkHttpClient http) {
-    OkHttpClient.Builder guarded = http.newBuilder().addInterceptor(chain -> call(chain, http.cache() != null));
-    if (connections != null) {
-      guarded.dns(connections.around(http.dns())).networkInterceptors().add(0, connections);
+    Guard guard = new Guard(client, name, balances, http.cache() != null);
+    OkHttpClient.Builder guarded = http.newBuilder().eventListenerFactory(CreatorsGuards.around(http.eventListenerFactory()));
+    guarded.interceptors().removeIf(this::isReplaced);
+    guarded.networkInterceptors().removeIf(this::isReplaced);
+    if (balances) {
+      guarded.dns(Connections.ordered(http.dns()));
     }
-    guarded.networkInterceptors().add(0, this::request);
-    return guarded.addNetworkInterceptor(Idleness::observe).addNetworkInterceptor(Bodies::upload).build();
+    guarded.networkInterceptors().add(0, new Ours(guard, guard::request));
+    return guarded.addInterceptor(new Ours(guard, guard::call)).addNetworkInterceptor(new Ours(guard, Idleness::observe))
+        .addNetworkInterceptor(new Ours(guard, Bodies::upload)).build();
   }
 
-  private Response call(Chain chain, boolean hasCache) throws IOException {
-    try {
-      return send(chain);
-    } catch (RejectedException rejected) {
-      // Any other exception than an IOException would end the thread of an enqueued call.
-      ConnectException refused = (ConnectException) new ConnectException(rejected.getMessage()).initCause(rejected);
-      if (!hasCache || !chain.request().method().equals("GET")) {
-        throw refused;
-      }
-      Response cached = chain.proceed(chain.request().newBuilder().addHeader("Cache-Control", "only-if-cached").build());
-      if (cached.cacheResponse() != null) {
-        return cached;
-      }
-      cached.close();
-      throw refused;
-    }
-  }
-
-  private Response send(Chain chain) throws IOException {
-    Request request = chain.request();
-    HttpCall call = new HttpCall(client, targetOf(request), request.header("Accept"), classifier(chain.call()));
-    call.awaitService();
-    Response response = call.send(() -> connections == null ? chain.proceed(request) : connections.send(chain));
-    if (response.networkResponse() == null && (response.cacheResponse() != null || request.cacheControl().onlyIfCached())) {
-      call.cancel();
-      return response;
-    }
-    return call.answer(response.code(), response::header, Bodies.hasBody(response))
-        .map(watch -> Bodies.observed(response, watch)).orElse(response);
-  }
-
-  /** Sees each request on the network. A rejection here is unchecked, so OkHttp does not retry it. */
-  private Response request(Chain chain) throws IOException {
-    HttpCall call = HttpCall.current();
-    if (call == null) {
-      return chain.proceed(chain.request());
-    }
-    call.enter(targetOf(chain.request()));
-    call.awaitService();
-    Response response = chain.proceed(chain.request());
-    call.noteResponse();
-    HttpUrl location = response.isRedirect() ? chain.request().url().resolve(response.header("Location", "")) : null;
-    if (location != null) {
-      call.expect(targetOf(chain.request().newBuilder().url(location).build()));
-    }
-    return response;
-  }
-
-  private HttpTarget targetOf(Request request) {
-    HttpTarget target = HttpTarget.of(request.url().scheme(), request.url().host(), request.url().port());
-    return name == null ? target : target.named(() -> name.apply(request));
-  }
-
-  /** An interceptor sees {@code callTimeout} as a cancellation. Its timer starts a little before the guard does. */
-  private static Function<Throwable, Outcome> classifier(Call call) {
-    long began = System.nanoTime();
-    long timeoutNanos = call.timeout().timeoutNanos();
-    return error -> {
-      boolean hasExpired = timeoutNanos > 0 && System.nanoTime() - began >= 0.9 * timeoutNanos;
-      return !call.isCanceled() ? Outcome.ofException(error) : hasExpired ? Outcome.TIMEOUT : Outcome.ABANDONED;
-    };
+  private boolean isReplaced(Interceptor interceptor) {
+    return interceptor instanceof Ours ours && ours.guard().client() == client && ours.guard().name() == name
+        && (balances || !ours.guard().balances());
   }
 }

@@ -13,14 +13,23 @@ import java.util.Map;
 import java.util.WeakHashMap;
 import java.util.concurrent.atomic.AtomicBoolean;
 
-/** The host names and connections of an HTTP adapter with {@code balance}. Applications do not need this class. */
+/** The host names and connections of the adapters with {@code balance}. */
 public final class HttpBalancer {
   /** Far more names than an HTTP client keeps connections to. The one that was used longest ago is forgotten. */
   private static final int UPSTREAMS_MAX = 1_024;
 
+  private static final HttpBalancer OF_PROCESS = new HttpBalancer();
+
   private final AtomicBoolean hasWarnedOfProxy = new AtomicBoolean();
   private final Map<String, Upstream> upstreams = new LinkedHashMap<>(16, 0.75f, true);
   private final Map<Object, KeptConnection> connections = new WeakHashMap<>();
+
+  private HttpBalancer() {}
+
+  /** Returns the only one. Copies of a client share their pool, and a program may guard a new copy for each call. */
+  public static HttpBalancer ofProcess() {
+    return OF_PROCESS;
+  }
 
   /** Like {@link #orderWithPorts}, for a resolver that does not know the port. */
   public List<InetAddress> order(String host, List<InetAddress> answer) {

@@ -12,6 +12,7 @@ import breakerd.internal.outcome.Classifier;
 import java.io.IOException;
 import java.io.InterruptedIOException;
 import java.lang.ref.Cleaner;
+import java.net.InetSocketAddress;
 import java.util.Arrays;
 import java.util.Collections;
 import java.util.List;
@@ -60,6 +61,9 @@ public final class HttpCall {
   /** The error of the present request, if its connection had died while it was idle. Otherwise it is null. */
   private IOException deadConnection;
 
+  /** Whether the service has asked for credentials, which the client may be fetching. */
+  private boolean awaitsCredentials;
+
   /** The client's part of a call. */
   public interface Request<T, E extends Exception> {
     /** Returns the final response. */
@@ -91,6 +95,11 @@ public final class HttpCall {
     return CURRENT.get();
   }
 
+  /** Returns whether any guard encloses this thread's running code. */
+  public static boolean isInsideGuard() {
+    return core().innermost() != null;
+  }
+
   /** Returns whether a media type, which may be null, is that of a stream. */
   public static boolean isStreamType(String mediaType) {
     return mediaType != null && STREAMS.matcher(mediaType).matches();
@@ -110,7 +119,7 @@ public final class HttpCall {
       return request.run();
     } catch (Throwable error) {
       endExchange(Outcome.SUCCESS);
-      if (isOfDeadConnection(error)) {
+      if (stopAwaitingCredentials() || isOfDeadConnection(error)) {
         core().noteDeadConnection(counting);
       }
       Outcome outcome = target.service().equals(name) ? ofNoResponse(error) : Outcome.SUCCESS;
@@ -132,6 +141,7 @@ public final class HttpCall {
 
   /** Precedes each request of the call. Throws {@link RejectedException} if it goes to another service, which rejects it. */
   public void enter(HttpTarget next) throws InterruptedIOException {
+    stopAwaitingCredentials();
     target = next;
     dialled = List.of();
     deadConnection = null;
@@ -158,6 +168,12 @@ public final class HttpCall {
     core().endWait(counting);
   }
 
+  /** Records a challenge of the service. Until the next request, the call's time and errors are those of the application. */
+  public void awaitCredentials() {
+    awaitsCredentials = true;
+    permit.producing(true);
+  }
+
   /**
    * Takes the error of a request that has got no byte of a response, on a connection that was idle for {@link #IDLE_NANOS}. If
    * that is a reset or a close, and it ends the call, the call does not count.
@@ -173,6 +189,7 @@ public final class HttpCall {
 
   /** Takes the final response. Unless the result is empty, the call ends with the body, which must be read through it. */
   public Optional<BodyWatch> answer(int status, UnaryOperator<String> header, boolean hasBody) {
+    stopAwaitingCredentials();
     Outcome outcome = Outcome.ofStatus(status, header);
     if (!outcome.equals(Outcome.SUCCESS) || !hasBody) {
       endExchange(outcome);
@@ -198,14 +215,14 @@ public final class HttpCall {
     permit.report(Outcome.CANCELLED);
   }
 
-  /** Reports all addresses of the resolver's answer, for a client that has tried each of them in vain. */
-  public void reportUnreachable(Throwable error) {
-    reportDialled(dialled.size(), ofNoResponse(error));
+  /** Reports the first addresses of the resolver's answer, which the client has tried in vain. */
+  public void reportUnreachable(Throwable error, int tried) {
+    reportDialled(tried, ofNoResponse(error));
   }
 
-  void reportDialled(int count, Outcome outcome) {
-    dialled.stream().limit(count).forEach(instance -> core().begin(route(), dialled, instance, System.nanoTime()).end(outcome));
-    dialled = List.of();
+  /** Reports the addresses that preceded that of a new connection in the resolver's answer. */
+  public void reportSkipped(InetSocketAddress connected) {
+    reportDialled(Math.max(dialled.indexOf(InstanceNames.of(connected)), 0), Outcome.of(Outcome.Result.FAILURE, "connect"));
   }
 
   void carry(HttpExchange next) {
@@ -235,6 +252,23 @@ public final class HttpCall {
 
   Outcome ofConnection(Outcome outcome) {
     return core().withoutCallersPart(permit, outcome);
+  }
+
+  /** The addresses of a service to which the call has only been redirected so far are not its instances. */
+  private void reportDialled(int count, Outcome outcome) {
+    if (target.service().equals(name)) {
+      dialled.stream().limit(count).forEach(each -> core().begin(route(), dialled, each, System.nanoTime()).end(outcome));
+    }
+    dialled = List.of();
+  }
+
+  private boolean stopAwaitingCredentials() {
+    boolean wasAwaiting = awaitsCredentials;
+    if (wasAwaiting) {
+      awaitsCredentials = false;
+      permit.producing(false);
+    }
+    return wasAwaiting;
   }
 
   private void acquire() throws InterruptedIOException {

@@ -25,6 +25,7 @@ public final class HttpExchange {
   /** A failed attempt that gets the outcome of the call, unless another request follows. */
   private Route.Attempt undecided;
 
+  private volatile Runnable onRetired = () -> {};
   private boolean isReused;
   private long began;
 
@@ -43,6 +44,14 @@ public final class HttpExchange {
     return connection.isRetired(System.nanoTime());
   }
 
+  /** Runs the action now if the connection is retired, and again if it is so after this request. */
+  public void whenRetired(Runnable action) {
+    onRetired = action;
+    if (isRetired()) {
+      action.run();
+    }
+  }
+
   /** Records that the request is sent, or was, at this {@link System#nanoTime}. */
   public void begin(long nanos) {
     began = nanos;
@@ -50,11 +59,6 @@ public final class HttpExchange {
     if (instances.size() > 1) {
       attempt = core().begin(call.route(), instances, connection.instance, nanos);
     }
-  }
-
-  /** Reports the addresses that preceded this one in the resolver's answer, for a client that tries them one by one. */
-  public void reportSkipped() {
-    call.reportDialled(Math.max(call.dialled.indexOf(connection.instance), 0), Outcome.of(Outcome.Result.FAILURE, "connect"));
   }
 
   /** Takes the response's status. A success is reported when its body ends, or when the call's next request begins. */
@@ -111,6 +115,9 @@ public final class HttpExchange {
     }
     if (isOpen) {
       connection.judge(outcome, outcome.equals(Outcome.SUCCESS) ? answerNanos : now - began, now);
+    }
+    if (isRetired()) {
+      onRetired.run();
     }
   }
 }
