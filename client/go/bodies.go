@@ -83,7 +83,9 @@ func (d *download) Read(buffer []byte) (int, error) {
 	d.turn(true)
 	n, err := d.ReadCloser.Read(buffer)
 	if n > 0 {
-		d.exchange.traffic.Hear(now())
+		if !d.isStream {
+			d.exchange.traffic.Hear(now())
+		}
 		d.exchange.stream.noteData()
 	}
 	if err != nil && err != io.EOF {

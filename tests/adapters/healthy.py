@@ -71,6 +71,12 @@ async def blocked_queue(trial: Trial, *, gives_up: bool = False, **blockers: Any
     await trial.serial(10)
 
 
+async def queue_beside_streams(trial: Trial) -> None:
+    """Streams hold all connections but one, which carries half of the calls."""
+    await trial.steady(1, 4, delay=0.5)
+    await asyncio.gather(trial.burst(POOL - 1, flow=8, type="text/event-stream"), trial.steady(4, 8, delay=0.5))
+
+
 async def _queue_behind(trial: Trial, options: dict[str, Any]) -> None:
     await asyncio.sleep(0.5)
     await trial.steady(12, 4.5, **options)
@@ -170,6 +176,7 @@ def cases() -> Iterator[Case]:
             script = partial(bursts_after_idleness, **options)
             yield from _over_both(Case(f"idle/{idle.value}/{method}", script, counts_no_failure, Layout(idle=idle)))
     yield _case("queue/long", long_queue, leaves_out_the_queue, pool=POOL)
+    yield _case("queue/beside-streams", queue_beside_streams, leaves_out_the_queue, pool=POOL)
     blockers: dict[str, dict[str, Any]] = {
         "another-service": {"service": "another", "delay": 6},
         "streams": {"flow": 6, "type": "text/event-stream"},

@@ -30,7 +30,7 @@ GATE_CASES = [
     *("cancellations/h2", "errors-among-calls/*", "forced-open/h1", "retries/*", "later-interceptor/*", "guard-for-each-call"),
     *("sick-pod/500/one-address/serial/h1", "sick-pod/429/four-addresses/serial/h2"),
     *("sick-pod/hangs/four-addresses/overlapping/h2", "sick-pod/refuses/four-addresses/serial/h1"),
-    *("sick-pod/silent/four-addresses/serial/h1", "hang-behind-a-small-pool", "resets-under-load/one-shot/h1"),
+    *("sick-pod/silent/four-addresses/serial/h1", "hang-behind-a-small-pool/beside-*", "resets-under-load/one-shot/h1"),
 ]
 
 

@@ -86,9 +86,10 @@ def avoids_and_shows_it(guarded: Trial, twin: Trial) -> Iterator[str]:
         yield "the agent does not show the address"
 
 
-async def hang_behind_a_small_pool(trial: Trial) -> None:
-    """200 calls begin during the hang."""
+async def hang_behind_a_small_pool(trial: Trial, streams: int) -> None:
+    """200 calls begin during the hang. The streams keep flowing."""
     service = trial.service
+    flowing = asyncio.create_task(trial.burst(streams, flow=15, type="text/event-stream"))
     await trial.steady(20, 5)
     trial.phase, trial.most_waiting = "hang", 0
     for pod in service.pods:
@@ -96,7 +97,7 @@ async def hang_behind_a_small_pool(trial: Trial) -> None:
     hanging = await trial.start_steadily(20, 10, {})
     for pod in service.pods:
         service.set_fault(pod, None)
-    await hanging
+    await asyncio.gather(hanging, flowing)
     trial.phase = "recovery"
     await trial.steady(20, 2)
     trial.phase = "later"
@@ -146,7 +147,9 @@ def cases() -> Iterator[Case]:
     for fault in (Fault.REFUSES, Fault.SILENT):
         script = partial(lost_address, fault=fault)
         yield balancing(f"lost-address/{fault.value}", script, avoids_and_shows_it, Layout(requests_per_connection=1))
-    yield Case("hang-behind-a-small-pool", hang_behind_a_small_pool, frees_its_callers, client={"pool": SMALL_POOL})
+    for name, streams in {"alone": 0, "beside-a-stream": 1}.items():
+        script = partial(hang_behind_a_small_pool, streams=streams)
+        yield Case(f"hang-behind-a-small-pool/{name}", script, frees_its_callers, client={"pool": SMALL_POOL})
     for (body, source), is_http2 in itertools.product({"bytes": None, "one-shot": "once"}.items(), BOTH):
         name = f"resets-under-load/{body}/{'h2' if is_http2 else 'h1'}"
         yield Case(name, partial(resets_under_load, source=source), shows_the_resets, Layout(is_http2=is_http2), {"resend": 0})

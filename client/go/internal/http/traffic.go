@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// StallAfter is the silence after which a service stalls. A flowing stream or download pauses for less.
+// StallAfter is the silence after which a service stalls. A flowing download pauses for less.
 const StallAfter = time.Second
 
 // Traffic follows the HTTP calls of one service.
@@ -22,7 +22,8 @@ type Traffic struct {
 	pool  atomic.Pointer[Pool] // That of the latest queued call.
 }
 
-// Hear notes a response's headers, a piece of its body, or the progress of an upload.
+// Hear notes a response's headers, a piece of its body, or the progress of an upload. The events of a stream do not count,
+// because they can flow through a hang.
 func (t *Traffic) Hear(now time.Duration) {
 	t.heard.Store(int64(now))
 }

@@ -365,7 +365,7 @@ export class Permit implements Caller {
     if (!this.hasEnded) this.grant?.setQueued(isQueued);
   }
 
-  /** Notes a sign of life from the service. A stream gives those after its call has ended. */
+  /** Notes a sign of life from the service. An event stream gives none, because it can flow through a hang. */
   hear(): void {
     this.grant?.ledger.history.queue.hear();
   }

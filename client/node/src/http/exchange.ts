@@ -149,7 +149,7 @@ export class Exchange {
   private readonly onData = (): void => {
     if (this.hasEnded) return;
     this.isSilent = false;
-    this.permit.hear();
+    if (!this.stream) this.permit.hear();
     if (this.response?.complete) this.end(SUCCESS);
     else if (this.stream) this.stream.noteData();
     else this.waitFor(this.socket?.isPaused() || this.isUnread() ? "caller" : "service");

@@ -19,15 +19,10 @@ export function observeStream(response: Response, permit: Permit, limit: Limit):
     return response;
   }
   const watch = permit.watchStream();
-  return watch ? withBody(response, relay(source, watch, permit, limit), limit) : response;
+  return watch ? withBody(response, relay(source, watch, limit), limit) : response;
 }
 
-function relay(
-  source: ReadableStream<Uint8Array>,
-  watch: StreamWatch,
-  permit: Permit,
-  limit: Limit,
-): ReadableStream<Uint8Array> {
+function relay(source: ReadableStream<Uint8Array>, watch: StreamWatch, limit: Limit): ReadableStream<Uint8Array> {
   const type = isByteStream(source) ? "bytes" : undefined;
   const reader = source.getReader();
   const start = (controller: Controller): void => {
@@ -45,7 +40,6 @@ function relay(
       watch.end("complete");
       closeBody(controller);
     } else {
-      permit.hear();
       watch.noteData();
       controller.enqueue(value);
     }

@@ -22,7 +22,7 @@ class OwnQueue:
         self.sent: set[int] = set()  # The ids of the requests that have left the queue, and wait for their response.
 
     def hear(self) -> None:
-        """Notes a response's headers, or progress of a body in either direction."""
+        """Notes a response's headers, or progress of a body. An event stream does not count: it can flow through a hang."""
         self._heard_at = monotonic()
 
     def is_silent(self, seconds: float = STALL) -> bool:

@@ -43,7 +43,6 @@ class StreamBody(Reading):
 
     def pause(self) -> None:
         self.reader, self._heard_at = None, monotonic()
-        self._service.own_queue.hear()
 
     __enter__ = resume
 

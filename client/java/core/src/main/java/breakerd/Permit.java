@@ -385,7 +385,7 @@ public final class Permit {
     grant.setStage(stage);
   }
 
-  /** Records a sign of life from the service. An established stream still does so after its call has ended. */
+  /** Records a sign of life from the service. An event stream gives none, because it can flow through a hang. */
   void noteHeard() {
     Grant held = grant;
     if (held != null) {

@@ -64,7 +64,9 @@ public final class BodyWatch {
     permit.reading();
     try {
       T result = read.run();
-      core().noteHeard(permit);
+      if (stream == null) {
+        core().noteHeard(permit);
+      }
       if (result instanceof Number count && count.longValue() == -1) {
         end.accept(Outcome.SUCCESS);
       } else if (stream != null && result instanceof Number) {
