@@ -71,9 +71,9 @@ pub const MAGIC: [u8; 4] = *b"BRKD";
 /// members that have not confirmed it. From version 15, a kind may be followed by class names ([`CLASS_SEPARATOR`]),
 /// and from version 16 by a wait ([`CallReport::retry_after`]). From version 17, it may mark an entry as late.
 /// Version 18 adds the frames of [`workers`], and version 19 extends them. Version 20 adds held slots and weights,
-/// and version 21 second attempts.
+/// version 21 second attempts, and version 22 the events of outliers.
 #[doc(hidden)]
-pub const VERSIONS: VersionRange = VersionRange { min: 6, max: 21 };
+pub const VERSIONS: VersionRange = VersionRange { min: 6, max: 22 };
 
 /// Begins the frames of `waiting` and `instances`. No id of a request or response begins with this byte.
 const CALLS_MARKER: u8 = 0xFD;

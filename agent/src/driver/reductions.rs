@@ -1,13 +1,14 @@
-//! Follows and logs when an instance becomes an outlier, and when that is over.
+//! Follows, logs and announces when an instance becomes an outlier, and when that is over.
 
 use breaker_client::text::brief;
+use breaker_client::wire::{Event, OUTLIER, OUTLIER_OVER, Reason};
 
 use super::Driver;
 use crate::core::name::ServiceName;
 use crate::core::outage::FirstFailure;
 use crate::core::time::MonoTime;
 use crate::encoding::millis;
-use crate::history::reductions::Ended;
+use crate::history::reductions::{Ended, OVER_AFTER};
 
 impl Driver {
     pub(super) fn update_reductions(&mut self, now: MonoTime, service: &ServiceName) {
@@ -31,22 +32,30 @@ impl Driver {
         for instance in begun {
             if let Some((_, reduced)) = self.queries().reduced_instance(now, service, &instance) {
                 tracing::warn!(%service, %instance, "outlier instance: {reduced}");
+                self.announce(now, &[event(service, &instance, OUTLIER, reduced.evidence())]);
             }
         }
     }
 
     pub(super) fn end_reductions(&mut self, now: MonoTime) {
         for Ended { service, instance, since, lasted } in self.reductions.end(now) {
-            let lasted = brief(millis(lasted));
-            if self
+            let [lasted, ago] = [lasted, OVER_AFTER].map(millis).map(brief);
+            let text = if self
                 .instances
                 .of(service.as_str())
                 .is_some_and(|of| of.outliers.runs.has_answered_since(&instance, since))
             {
                 tracing::info!(%service, %instance, "instance is no longer an outlier, after {lasted}");
+                format!("it answers again, and was one for {lasted} until {ago} ago")
             } else {
                 tracing::info!(%service, %instance, "instance is no longer called, and was an outlier for {lasted}");
-            }
+                format!("it is no longer called, and was one for {lasted} until {ago} ago")
+            };
+            self.announce(now, &[event(&service, &instance, OUTLIER_OVER, text)]);
         }
     }
+}
+
+fn event(service: &ServiceName, instance: &str, code: &str, text: String) -> Event {
+    Event::Exceeded { service: format!("{service}/{instance}"), reason: Reason { code: code.to_owned(), text } }
 }

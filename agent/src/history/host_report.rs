@@ -263,6 +263,19 @@ pub struct ServiceDetail {
     /// Newest first.
     #[serde(skip)]
     pub rejections: Vec<RejectionPeriod>,
+    /// Newest first.
+    #[serde(skip)]
+    pub outlier_changes: Vec<OutlierChange>,
+}
+
+/// An instance has become an outlier, or is no longer one.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct OutlierChange {
+    pub ago_ms: u64,
+    /// With the name of its service.
+    pub instance: String,
+    pub is_over: bool,
+    pub text: String,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]

@@ -179,7 +179,7 @@ const CALLS_MIN: f64 = 0.5;
 const HALF_LIFE: Duration = Duration::from_secs(5);
 
 /// With few calls, a sick instance regains its full weight now and then.
-const OVER_AFTER: Duration = Duration::from_secs(30);
+pub const OVER_AFTER: Duration = Duration::from_secs(30);
 
 #[cfg(test)]
 mod tests {

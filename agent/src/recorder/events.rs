@@ -10,11 +10,12 @@ use std::mem::discriminant;
 use std::ops::Bound;
 use std::time::Duration;
 
-use breaker_client::wire::{Event, EventId, EventsPage, FRAME_MAX, OpeningStep, RecordedEvent};
+use breaker_client::wire::{Event, EventId, EventsPage, FRAME_MAX, OUTLIER_OVER, OpeningStep, RecordedEvent};
 
 use crate::core::name::ServiceName;
 use crate::core::time::{Moment, MonoTime};
 use crate::encoding::{PAGE_RESERVE, encoded_len, millis};
+use crate::history::host_report::OutlierChange;
 use retention::Retention;
 
 #[derive(Debug, Default)]
@@ -116,8 +117,8 @@ impl Events {
         for (position, recorded @ (_, event)) in self.of_service(name).enumerate() {
             let room = match event {
                 Event::Opening { .. } => 0,
-                // Earlier releases would misread these. A view has the periods of rejections instead.
-                _ if event.is_of_limit() => 0,
+                // Earlier releases would misread these. A view has the periods of rejections and `outlier_changes` instead.
+                _ if event.is_of_limit() || event.is_of_outlier() => 0,
                 Event::Share { .. } => 1,
                 _ => limit,
             };
@@ -130,6 +131,21 @@ impl Events {
         chosen.truncate(limit);
         chosen.sort_by_key(|(_, position, _)| *position);
         chosen.into_iter().map(|(.., recorded)| recorded).collect()
+    }
+
+    /// When the instances of a service became outliers and were cleared, newest first.
+    pub(crate) fn outlier_changes(&self, now: MonoTime, name: &str) -> impl Iterator<Item = OutlierChange> {
+        self.kept.values().rev().filter_map(move |(at, event)| match event {
+            Event::Exceeded { service, reason } if event.is_of_outlier() && event.concerns(name) => {
+                Some(OutlierChange {
+                    ago_ms: millis(at.age(now)),
+                    instance: service.clone(),
+                    is_over: reason.code == OUTLIER_OVER,
+                    text: reason.text.clone(),
+                })
+            }
+            _ => None,
+        })
     }
 
     pub(crate) fn page(&self, now: MonoTime, wanted: EventFilter<'_>) -> EventsPage {
@@ -148,9 +164,9 @@ impl Events {
                 page.missed += number - previous - 1;
             }
             previous = number;
-            let is_of_it = service.is_none_or(|service| event.service() == Some(service.as_str()));
-            let is_known =
-                !event.is_of_limit() || wanted.version.is_none_or(|version| event.since_version() <= version);
+            let is_of_it = service.is_none_or(|service| event.concerns(service.as_str()));
+            let is_known = !(event.is_of_limit() || event.is_of_outlier())
+                || wanted.version.is_none_or(|version| event.since_version() <= version);
             if !is_of_it || !is_known || !is_wanted(at) {
                 continue;
             }

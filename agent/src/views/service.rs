@@ -14,7 +14,7 @@ use super::summary::{Row, rows};
 use super::traffic::{self, at};
 use super::wording::with_dependency;
 use crate::core::calls::durations::Durations;
-use crate::history::host_report::{BUCKETS, LISTED_BUCKETS, ServiceDetail};
+use crate::history::host_report::{BUCKETS, LISTED_BUCKETS, OutlierChange, ServiceDetail};
 
 /// A host's detail, after its name and the detail's age in milliseconds.
 type Details<'a> = BTreeMap<&'a str, (u64, &'a ServiceDetail)>;
@@ -103,14 +103,25 @@ fn events(details: &Details<'_>, now_ms: u64) -> Vec<ClusterEvent> {
     let mut all = Vec::new();
     for (node, (age_ms, detail)) in details {
         let described = detail.events.iter().rev().filter_map(|(ago_ms, event)| Some((ago_ms, describe(event)?)));
-        all.extend(described.map(|(ago_ms, (kind, detail))| (ago_ms.saturating_add(*age_ms), *node, kind, detail)));
+        all.extend(
+            described.map(|(ago_ms, (kind, detail))| (ago_ms.saturating_add(*age_ms), *node, kind.to_owned(), detail)),
+        );
         for period in detail.rejections.iter().filter(|period| period.is_limit) {
             let why = period.cause.as_ref().map_or(&period.code, |cause| &cause.text);
-            all.push((now_ms.saturating_sub(period.first_ms), *node, "rejecting calls", format!(": {why}")));
+            all.push((now_ms.saturating_sub(period.first_ms), *node, "rejecting calls".to_owned(), format!(": {why}")));
+        }
+        for OutlierChange { ago_ms, instance, is_over, text } in detail.outlier_changes.iter().rev() {
+            let change = if *is_over { "is no longer" } else { "became" };
+            all.push((
+                ago_ms.saturating_add(*age_ms),
+                *node,
+                format!("{instance} {change} an outlier"),
+                format!(": {text}"),
+            ));
         }
     }
     all.sort_by_key(|(ago_ms, ..)| std::cmp::Reverse(*ago_ms));
-    let mut groups: Vec<(u64, &str, String, Vec<&str>)> = Vec::new();
+    let mut groups: Vec<(u64, String, String, Vec<&str>)> = Vec::new();
     for (ago_ms, node, kind, detail) in all {
         let mut near = groups.iter_mut().rev().take_while(|(first_ms, ..)| first_ms - ago_ms <= TOGETHER_MS);
         match near.find(|(_, of_kind, _, nodes)| *of_kind == kind && !nodes.contains(&node)) {
@@ -118,7 +129,7 @@ fn events(details: &Details<'_>, now_ms: u64) -> Vec<ClusterEvent> {
             None => groups.push((ago_ms, kind, detail, vec![node])),
         }
     }
-    let event = |(ago_ms, kind, detail, mut nodes): (u64, &str, String, Vec<&str>)| {
+    let event = |(ago_ms, kind, detail, mut nodes): (u64, String, String, Vec<&str>)| {
         nodes.sort_unstable();
         let (hosts, nodes) = (nodes.len() as u64, first_few(nodes.into_iter()));
         ClusterEvent { ago_ms, text: format!("{kind}{detail}"), hosts, nodes }

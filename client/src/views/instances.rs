@@ -140,10 +140,10 @@ impl ReducedInstance {
         let weight = if self.weight_ppm < FULL_PPM { format!(" (weight {would_be}{weight})") } else { String::new() };
         format!("gets {share} of the calls{hosts}{weight}")
     }
-}
 
-impl fmt::Display for ReducedInstance {
-    fn fmt(&self, to: &mut fmt::Formatter<'_>) -> fmt::Result {
+    /// Why it is an outlier, as in `61% of its recent calls failed, against 0% for its siblings, by the evidence of 1 host`.
+    #[must_use]
+    pub fn evidence(&self) -> String {
         let has_both = self.is_failing && self.calls.slow_ppm.min(self.calls.failed_ppm) >= NOTABLE_PPM;
         let (verb, share): (_, fn(BadCalls) -> u32) = match (has_both, self.is_slow()) {
             (true, _) => {
@@ -153,11 +153,15 @@ impl fmt::Display for ReducedInstance {
             (false, false) => ("failed", |calls| calls.failed_ppm),
         };
         let rate = |calls| percent(Some(share(calls)));
-        write!(to, "{} {}: {} of its recent calls {verb}", self.name(), self.effect(), rate(self.calls))?;
-        if let Some(siblings) = self.siblings {
-            write!(to, ", against {} for its siblings", rate(siblings))?;
-        }
-        write!(to, ", by the evidence of {}", plural(self.evidence_hosts.into(), "host"))?;
+        let against = self.siblings.map(|of| format!(", against {} for its siblings", rate(of))).unwrap_or_default();
+        let hosts = plural(self.evidence_hosts.into(), "host");
+        format!("{} of its recent calls {verb}{against}, by the evidence of {hosts}", rate(self.calls))
+    }
+}
+
+impl fmt::Display for ReducedInstance {
+    fn fmt(&self, to: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(to, "{} {}: {}", self.name(), self.effect(), self.evidence())?;
         if self.is_failing {
             write!(to, "; no call to it succeeds now")?;
         }

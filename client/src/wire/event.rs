@@ -32,9 +32,10 @@ pub enum Event {
     },
     /// A limit was exceeded without a change of state. With the code `pool_full`, `calls_overdue`, `max_concurrent`,
     /// `permits_out`, `unconfirmed`, `waiting_turn`, `application_breaker` or `drill`, calls are rejected until an event
-    /// with the code `limit_over`. With any other code, a metrics-only breaker met a condition that would have tripped it.
+    /// with the code `limit_over`. With the code `outlier`, an instance is an outlier until an event with the code
+    /// `outlier_over`. With any other code, a metrics-only breaker met a condition that would have tripped it.
     Exceeded {
-        /// The name of the service.
+        /// The name of the service, or `SERVICE/INSTANCE` for an outlier.
         service: String,
         /// The condition.
         reason: Reason,
@@ -98,6 +99,12 @@ pub enum Event {
 /// The code of the event that ends a limit's rejections.
 pub const LIMIT_OVER: &str = "limit_over";
 
+/// The code of the event that names an instance as an outlier.
+pub const OUTLIER: &str = "outlier";
+
+/// The code of the event that clears such an instance.
+pub const OUTLIER_OVER: &str = "outlier_over";
+
 const LIMIT_CODES: [&str; 9] = [
     "pool_full",
     "calls_overdue",
@@ -126,6 +133,19 @@ impl Event {
         }
     }
 
+    /// Whether it concerns this service, or an outlier among its instances.
+    #[must_use]
+    pub fn concerns(&self, service: &str) -> bool {
+        let is_of_instance = |name: &str| name.rsplit_once('/').is_some_and(|(parent, _)| parent == service);
+        self.service().is_some_and(|name| name == service || self.is_of_outlier() && is_of_instance(name))
+    }
+
+    /// Whether it says that an instance has become an outlier, or is no longer one.
+    #[must_use]
+    pub fn is_of_outlier(&self) -> bool {
+        matches!(self, Self::Exceeded { reason, .. } if [OUTLIER, OUTLIER_OVER].contains(&reason.code.as_str()))
+    }
+
     /// Whether it says that a limit or a drill has begun to reject calls, or has stopped.
     #[must_use]
     pub fn is_of_limit(&self) -> bool {
@@ -136,6 +156,7 @@ impl Event {
     #[must_use]
     pub fn since_version(&self) -> u16 {
         match self {
+            _ if self.is_of_outlier() => 22,
             _ if self.is_of_limit() => 18,
             Self::TooSlow { .. } | Self::Deploy { .. } => 11,
             Self::Warning { .. } => 10,

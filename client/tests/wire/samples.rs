@@ -37,7 +37,8 @@ pub(crate) fn hellos() -> Vec<(&'static str, [u8; 8])> {
         ("client_6_to_18", VersionRange { min: 6, max: 18 }.to_hello()),
         ("client_6_to_19", VersionRange { min: 6, max: 19 }.to_hello()),
         ("client_6_to_20", VersionRange { min: 6, max: 20 }.to_hello()),
-        ("client_6_to_21", VERSIONS.to_hello()),
+        ("client_6_to_21", VersionRange { min: 6, max: 21 }.to_hello()),
+        ("client_6_to_22", VERSIONS.to_hello()),
     ]
 }
 

@@ -67,6 +67,25 @@ fn every_host_names_a_dead_instance_with_its_share_and_the_reason() {
 }
 
 #[test]
+fn events_and_every_dashboard_show_that_an_instance_was_named() {
+    let cluster = Cluster::start(2, "");
+    let [caller, idle] = &cluster.agents[..] else { panic!("there are two") };
+    send(caller, &(calls("a", "success", 20) + &calls("b", "failure", 20)));
+    reduced_on(idle, 1);
+    let listed = caller.ctl(&["events", "pay"]).well().out;
+    assert!(listed.contains("pay/b: became an outlier: 100% of its recent calls failed"), "{listed}");
+    let stored = caller.http_socket().get("/v1/events?service=pay").send().json();
+    let event = &stored["events"][0]["exceeded"];
+    assert_eq!((&event["service"], &event["reason"]["code"]), (&json!("pay/b"), &json!("outlier")));
+    for agent in &cluster.agents {
+        wait_for("the event in the service's view", || {
+            let view = agent.http_socket().get("/v1/cluster/service?service=pay").send().json();
+            view["events"][0]["text"].as_str()?.starts_with("pay/b became an outlier: 100% of its").then_some(())
+        });
+    }
+}
+
+#[test]
 fn the_stated_rate_leaves_out_the_healthy_past_also_on_a_host_that_has_not_met_the_fault() {
     let cluster = Cluster::start(3, "");
     let [first, second, spared] = &cluster.agents[..] else { panic!("there are three") };

@@ -3,6 +3,7 @@
 use super::*;
 use crate::core::breaker::state::StateKind;
 use crate::core::instances::SIBLINGS_MAX;
+use crate::recorder::events::EventFilter;
 
 impl Stand {
     fn chosen(&mut self, client: &Client, instance: &str, outcome: &str, calls: usize) {
@@ -94,6 +95,43 @@ fn a_broken_instance_is_tested_and_stays_in_view_until_it_answers() {
     }
     stand.chosen(&client, "b", "success", 1);
     assert!(stand.tests_after(&client, 1).is_empty() && stand.explained().starts_with("payments: healthy"));
+}
+
+fn outlier_events(stand: &Stand, service: &str, version: u16) -> Vec<String> {
+    let service = ServiceName::parse(service).unwrap();
+    let filter =
+        EventFilter { service: Some(&service), after: None, within_ms: None, limit: 9, version: Some(version) };
+    let events = stand.driver.recorder.events().page(stand.now, filter).events.into_iter();
+    let text = |event| match event {
+        Event::Exceeded { service, reason } => Some(format!("{service} {}: {}", reason.code, reason.text)),
+        _ => None,
+    };
+    events.filter_map(|recorded| text(recorded.event)).collect()
+}
+
+#[test]
+fn events_record_when_an_instance_is_named_and_cleared() {
+    for (is_repaired, end) in [(true, "it answers again"), (false, "it is no longer called")] {
+        let (mut stand, client) = Stand::with_dead_instance("");
+        stand.tests_after(&client, 60);
+        assert_eq!(outlier_events(&stand, S, VERSIONS.max).len(), 1);
+        stand.chosen(&client, "b", "success", is_repaired.into());
+        stand.tests_after(&client, 240);
+        let events = outlier_events(&stand, S, VERSIONS.max);
+        let [named, cleared] = &events[..] else { panic!("{events:?}") };
+        assert!(named.starts_with("payments/b outlier: 100% of its recent calls failed, against 0%"), "{named}");
+        assert!(cleared.starts_with(&format!("payments/b outlier_over: {end}, and was one for ")), "{cleared}");
+        assert_eq!(outlier_events(&stand, "payments/b", VERSIONS.max), events);
+        assert!(outlier_events(&stand, "payments/a", VERSIONS.max).is_empty());
+    }
+}
+
+#[test]
+fn earlier_releases_get_no_events_of_outliers() {
+    let (mut stand, client) = Stand::with_dead_instance("");
+    stand.tests_after(&client, 1);
+    assert_eq!([21, 22].map(|version| outlier_events(&stand, S, version).len()), [0, 1]);
+    assert!(stand.driver.recorder.events().highlights("payments/b", 9).is_empty());
 }
 
 #[test]

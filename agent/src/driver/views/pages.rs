@@ -145,6 +145,7 @@ impl Driver {
             latency: latency.buckets().map(|(took, calls)| (micros(took), calls)).collect(),
             workers: self.queries().workers(now, Some(view.name.as_str())),
             rejections: self.reported_rejections(view.name.as_str()),
+            outlier_changes: self.recorder.events().outlier_changes(now, view.name.as_str()).take(EVENTS_MAX).collect(),
             states: self.states(now, view),
             callers: callers.map(|(caller, last)| (caller.to_owned(), millis(now.since(last)))).collect(),
             events: events.into_iter().map(|(at, event)| (millis(at.age(now)), event.clone())).collect(),

@@ -3,7 +3,7 @@
 use breaker_client::views::{BadCalls, ReducedInstance};
 use prost::Message;
 
-use crate::history::host_report::{Balance, Timestamp};
+use crate::history::host_report::{Balance, OutlierChange, Timestamp};
 
 #[derive(PartialEq, Message)]
 pub(super) struct WireBalance {
@@ -17,6 +17,18 @@ pub(super) struct WireBalance {
     unix_ms: Option<u64>,
     #[prost(uint64, optional, tag = "5")]
     ago_ms: Option<u64>,
+}
+
+#[derive(Message)]
+pub(super) struct WireOutlierChange {
+    #[prost(uint64, tag = "1")]
+    ago_ms: u64,
+    #[prost(string, tag = "2")]
+    instance: String,
+    #[prost(bool, tag = "3")]
+    is_over: bool,
+    #[prost(string, tag = "4")]
+    text: String,
 }
 
 #[derive(Message)]
@@ -66,6 +78,16 @@ impl WireBalance {
     pub(super) fn to_balance(&self) -> Balance {
         let since = self.unix_ms.zip(self.ago_ms).map(|(unix_ms, ago_ms)| Timestamp { unix_ms, ago_ms });
         Balance { in_use: self.in_use, reduced: self.reduced, is_confined: self.is_confined, since }
+    }
+}
+
+impl WireOutlierChange {
+    pub(super) fn of(OutlierChange { ago_ms, instance, is_over, text }: OutlierChange) -> Self {
+        Self { ago_ms, instance, is_over, text }
+    }
+
+    pub(super) fn into_change(self) -> OutlierChange {
+        OutlierChange { ago_ms: self.ago_ms, instance: self.instance, is_over: self.is_over, text: self.text }
     }
 }
 

@@ -7,7 +7,7 @@ use prost::Message;
 
 use super::copies::WireCopy;
 use super::digest::{decode, encode};
-use super::reductions::{WireBalance, WireReduction};
+use super::reductions::{WireBalance, WireOutlierChange, WireReduction};
 use super::rejections::WirePeriod;
 use crate::history::host_report::{Question, ReportMessage, ReportPage, Scope, UnappliedOverride};
 use crate::history::impact;
@@ -52,6 +52,8 @@ struct TaggedReport {
     /// By the index of their service.
     #[prost(btree_map = "uint64, message", tag = "22")]
     balances: std::collections::BTreeMap<u64, WireBalance>,
+    #[prost(message, repeated, tag = "23")]
+    outlier_changes: Vec<WireOutlierChange>,
 }
 
 #[derive(PartialEq, Message)]
@@ -125,6 +127,7 @@ pub(crate) fn to_tagged(message: ReportMessage) -> Vec<u8> {
             tagged.unapplied_omitted = page.unapplied_omitted;
             let detail = page.detail.unwrap_or_default();
             tagged.rejections = detail.rejections.into_iter().map(WirePeriod::of).collect();
+            tagged.outlier_changes = detail.outlier_changes.into_iter().map(WireOutlierChange::of).collect();
             tagged.caller_calls = detail.caller_calls.into_iter().collect();
             for WorkerUse { service, caller, workers, source, pools, held, waiting, is_service_pool } in detail.workers
             {
@@ -180,6 +183,8 @@ pub(crate) fn from_tagged(bytes: &[u8]) -> Option<ReportMessage> {
             page.unapplied_omitted = tagged.unapplied_omitted;
             if let Some(detail) = &mut page.detail {
                 detail.rejections = tagged.rejections.into_iter().map(WirePeriod::into_period).collect();
+                detail.outlier_changes =
+                    tagged.outlier_changes.into_iter().map(WireOutlierChange::into_change).collect();
                 detail.caller_calls = tagged.caller_calls.into_iter().collect();
                 for TaggedWorkers { service, caller, workers, source, pools, held, waiting, is_service_pool } in
                     tagged.workers

@@ -7,8 +7,8 @@ use breaker_client::documents::{Applied, NameDocument, OperatedDocument};
 use breaker_client::namespace::plain_of;
 use breaker_client::text::visible;
 use breaker_client::wire::{
-    Action, Deploy, Event, EventsPage, LIMIT_OVER, LimitExceeded, Permit, Receipt, Rejection, Reloaded, ServiceDetails,
-    ShareChange, Standing,
+    Action, Deploy, Event, EventsPage, LIMIT_OVER, LimitExceeded, OUTLIER, OUTLIER_OVER, Permit, Receipt, Rejection,
+    Reloaded, ServiceDetails, ShareChange, Standing,
 };
 use breaker_client::{Operation, Reach};
 
@@ -168,6 +168,12 @@ pub(crate) fn event(at: SystemTime, event: &Event, passwd: &str) -> String {
         }
         Event::Exceeded { service, reason } if reason.code == LIMIT_OVER => {
             format!("{service}: no longer rejecting calls: {}", reason.text)
+        }
+        Event::Exceeded { service, reason } if reason.code == OUTLIER => {
+            format!("{service}: became an outlier: {}", reason.text)
+        }
+        Event::Exceeded { service, reason } if reason.code == OUTLIER_OVER => {
+            format!("{service}: no longer an outlier: {}", reason.text)
         }
         Event::Exceeded { service, reason } if event.is_of_limit() => {
             format!("{service}: rejecting calls ({}): {}", reason.code, reason.text)
