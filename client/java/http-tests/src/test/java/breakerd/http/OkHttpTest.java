@@ -145,18 +145,22 @@ class OkHttpTest extends AdapterContract {
   }
 
   @Test
-  void clientGetsAllAddressesOfBothFamilies() throws Exception {
+  void clientGetsAllAddressesAndThenTheFamilyThatHasConnectedFirst() throws Exception {
     Pod pod = pod();
     List<InetAddress> answer = List.of(InetAddress.getByName("::1"), InetAddress.getByName("127.0.0.9"), LOOPBACK.get(0));
     List<InetAddress> given = new CopyOnWriteArrayList<>();
-    Caller caller = balanced(builder().dns(host -> answer).eventListener(new EventListener() {
+    OkCaller caller = balanced(builder().dns(host -> answer).eventListener(new EventListener() {
       @Override
       public void dnsEnd(Call call, String host, List<InetAddress> addresses) {
         given.addAll(addresses);
       }
     }));
-    assertEquals(200, caller.status(pod.url("/")));
+    String url = pod.url("/").replaceFirst("//[^:]+", "//both-families.test");
+    assertEquals(200, caller.status(url));
     assertEquals(answer, given);
+    caller.http().connectionPool().evictAll();
+    assertEquals(200, caller.status(url));
+    assertEquals(List.of(answer.get(0)), given.subList(2 * answer.size() - 1, given.size()));
   }
 
   @Test

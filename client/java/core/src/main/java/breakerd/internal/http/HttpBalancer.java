@@ -6,6 +6,7 @@ import java.lang.System.Logger.Level;
 import java.net.InetAddress;
 import java.net.InetSocketAddress;
 import java.util.ArrayList;
+import java.util.Comparator;
 import java.util.Iterator;
 import java.util.LinkedHashMap;
 import java.util.List;
@@ -42,8 +43,8 @@ public final class HttpBalancer {
   }
 
   /**
-   * Orders a resolver's answer for this thread's call by weight. Only the family in use is reordered, within its own positions,
-   * so the client keeps its preference for IPv4 or IPv6. The answer for any other host, such as a proxy, stays as it is.
+   * Orders a resolver's answer for this thread's call by weight. The family that has connected comes first, or each new
+   * connection would wait for a broken one again. The answer for any other host, such as a proxy, stays as it is.
    */
   public List<InetSocketAddress> orderWithPorts(String host, List<InetSocketAddress> answer) {
     HttpCall call = HttpCall.current();
@@ -58,12 +59,15 @@ public final class HttpBalancer {
     answer.stream().filter(each -> familyOf(each) == family).forEach(each -> byName.put(InstanceNames.of(each), each));
     List<String> instances = List.copyOf(byName.keySet());
     upstream.instances = instances;
+    List<InetSocketAddress> ordered = new ArrayList<>(answer);
+    if (family != familyOf(answer.get(0))) {
+      ordered.sort(Comparator.comparing(each -> familyOf(each) != family));
+    }
     if (instances.size() < 2) {
-      return answer;
+      return ordered;
     }
     call.dialled = core().order(call.targetService(), instances);
     Iterator<String> next = call.dialled.iterator();
-    List<InetSocketAddress> ordered = new ArrayList<>(answer);
     ordered.replaceAll(each -> familyOf(each) == family && next.hasNext() ? byName.get(next.next()) : each);
     return ordered;
   }
