@@ -210,14 +210,18 @@ impl Breaker {
 
     /// Whether a quick error is no reason to send less. That is so if calls failed before the ramp had built up any load,
     /// as while the service ramps up a dependency of its own, or if they did not while it reached the full traffic.
+    ///
+    /// A burst, such as the writes of a job, counts as one failure. It would otherwise fill the ramp's small samples.
     fn is_unrelated_to_ramp(&mut self, now: MonoTime, failure: Sample) -> bool {
         let is_tolerated = !self.is_slow(failure) && !self.failures.are_slow() && self.tolerates_failures(now);
         let Some(ramp) = self.ramp().filter(|ramp| ramp.follows_trip() && is_tolerated) else { return false };
         let is_unlimited = ramp.is_unlimited();
-        if ramp.has_just_begun() && !failure.is_throttled() && !failure.is_unconnected() {
+        let is_error = !failure.is_throttled() && !failure.is_unconnected();
+        if ramp.has_just_begun() && is_error {
             self.note_failure_without_load(now);
         }
-        self.guards.unrelated_errors && (is_unlimited || self.fails_without_load(now))
+        self.guards.unrelated_errors
+            && (is_unlimited || self.fails_without_load(now) || is_error && self.traffic.is_in_burst(now))
     }
 
     /// Returns the ramp's parameters, or `None` if no ramp is needed. The default share depends on the outage's length.

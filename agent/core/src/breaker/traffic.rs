@@ -17,6 +17,8 @@ pub(super) struct Traffic {
     pub(super) succeeded_at: MonoTime,
     /// The first failure since the latest success.
     failing_since: Option<MonoTime>,
+    /// The first and the latest of the failures since they last paused for [`BURST_PAUSE`].
+    burst: [MonoTime; 2],
     /// A period begins with a success, and lasts until the first one after [`PERIOD`].
     periods: u8,
     period_began: MonoTime,
@@ -57,15 +59,33 @@ impl Traffic {
 
     pub(super) fn record_failure(&mut self, now: MonoTime, severity: Severity) {
         self.failing_since.get_or_insert(now);
+        let [first, latest] = self.burst;
+        self.burst = [if now.since(latest) < BURST_PAUSE { first } else { now }, now];
         self.shift(1);
         *(if severity == Severity::Mild { &mut self.mild } else { &mut self.severe }) |= 1;
     }
 
-    /// Continues after a trip, which is no pause. A service that `works_in_part` counts as steady at once.
+    /// Whether a failure would continue a short burst: failures come much faster than successes usually do, and successes
+    /// go on. They would stop if the service had used up its calls for this second.
+    pub(super) fn is_in_burst(&self, now: MonoTime) -> bool {
+        let Some(usual) = self.time_of(1) else { return false };
+        let [first, latest] = self.burst;
+        let have_successes_stopped = self.failing_since.is_some_and(|since| now.since(since) >= usual * 2);
+        now.since(first) < BURST_MAX && now.since(latest) < (usual / 2).min(BURST_PAUSE) && !have_successes_stopped
+    }
+
+    /// Continues after a trip, which is no pause. A service that `works_in_part` counts as steady at once. One that was
+    /// not yet steady keeps its periods through a short trip, or a burst of failures each second would trip it forever.
     pub(super) fn resume(&mut self, now: MonoTime, works_in_part: bool) {
-        let periods = if works_in_part || self.is_steady() { STEADY_PERIODS } else { 0 };
-        let Self { succeeded_at, interval_us, .. } = *self;
-        *self = Self { called_at: now, succeeded_at, period_began: now, periods, interval_us, ..Self::default() };
+        let Self { succeeded_at, interval_us, periods, period_began, period_successes, .. } = *self;
+        let resumed = Self { called_at: now, succeeded_at, period_began: now, interval_us, ..Self::default() };
+        *self = if works_in_part || self.is_steady() {
+            Self { periods: STEADY_PERIODS, ..resumed }
+        } else if now.since(succeeded_at) < SILENCE {
+            Self { periods, period_began, period_successes, ..resumed }
+        } else {
+            resumed
+        };
     }
 
     pub(super) fn is_steady(&self) -> bool {
@@ -131,5 +151,10 @@ pub(super) const SILENCE_MAX: Duration = Duration::from_secs(15);
 /// Steady successes last at least three seconds, so a test that makes its calls in a burst still sees a trip at once.
 const STEADY_PERIODS: u8 = 4;
 const PERIOD: Duration = Duration::from_secs(1);
+
+/// Failures that last longer than a burst may be those of an overload. The pause is longer than their gaps, and shorter
+/// than that of a job that runs twice a second.
+const BURST_MAX: Duration = Duration::from_millis(500);
+const BURST_PAUSE: Duration = Duration::from_millis(300);
 
 const PAUSE_MAX: Duration = Duration::from_secs(10);

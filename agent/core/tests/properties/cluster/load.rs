@@ -16,9 +16,18 @@ pub(crate) struct Load {
     pub(crate) world: World,
     /// The name of each route, and its calls a second from each host.
     routes: Vec<(&'static str, f64)>,
+    /// A route that is called only for the first part of each period.
+    pub(crate) bursts: Option<Bursts>,
     rng: StdRng,
     in_flight: BTreeMap<u64, Vec<(usize, PermitId, Call)>>,
     now_ms: u64,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Bursts {
+    pub(crate) route: usize,
+    pub(crate) period_ms: u64,
+    pub(crate) lasts_ms: u64,
 }
 
 /// A call that reaches the service.
@@ -49,7 +58,8 @@ impl Load {
             (cluster.shortest_span, cluster.recovery_timeout) = (1, Duration::from_millis(100));
         });
         world.step_ms = STEP_MS;
-        Self { world, routes: routes.to_vec(), rng: StdRng::seed_from_u64(seed), in_flight: BTreeMap::new(), now_ms: 0 }
+        let rng = StdRng::seed_from_u64(seed);
+        Self { world, routes: routes.to_vec(), bursts: None, rng, in_flight: BTreeMap::new(), now_ms: 0 }
     }
 
     /// The default policy, after ten healthy seconds.
@@ -69,7 +79,9 @@ impl Load {
             }
             for host in self.world.ids() {
                 for (route, counts) in counts.iter_mut().enumerate() {
-                    if self.rng.random_bool(self.routes[route].1 * STEP_MS as f64 / 1e3) {
+                    let is_quiet =
+                        self.bursts.is_some_and(|of| of.route == route && at_ms % of.period_ms >= of.lasts_ms);
+                    if !is_quiet && self.rng.random_bool(self.routes[route].1 * STEP_MS as f64 / 1e3) {
                         self.call(Arrival { host, route, at_ms }, &mut service, counts);
                     }
                 }

@@ -3,7 +3,7 @@
 use breaker_core::outcome::Call;
 use breaker_core::policy::Policy;
 
-use super::load::{Arrival, Load, failure, lasting, success};
+use super::load::{Arrival, Bursts, Load, failure, lasting, success};
 use crate::support::S;
 use crate::support::dice::Dice;
 
@@ -53,6 +53,44 @@ fn a_broken_minor_route_does_not_delay_the_recovery_of_the_others() {
     assert!(rejected < 130, "{rejected} of about 1,900 good calls");
 }
 crate::needs_rule!(unrelated_errors, a_broken_minor_route_does_not_delay_the_recovery_of_the_others);
+
+/// Returns the share of the reads that are rejected in 30 s, while a job's bursts of 200 writes a second fail.
+fn reads_rejected(hosts: usize, reads: f64, [period_ms, lasts_ms]: [u64; 2], is_young: bool, seed: u64) -> f64 {
+    let mut load = Load::new(hosts, &Policy::default(), &[(S, reads), (S, 200.0)], seed);
+    load.bursts = Some(Bursts { route: 1, period_ms, lasts_ms });
+    load.run(if is_young { 2 } else { 10 }, |_| success());
+    if !is_young {
+        restart(&mut load);
+    }
+    let reads = load.run(30, |call| if call.route == 0 { success() } else { failure("http_500") })[0];
+    reads.rejected as f64 / (reads.served + reads.rejected) as f64
+}
+
+#[test]
+fn bursts_of_failures_do_not_keep_a_ramp_going() {
+    for (hosts, reads, is_young) in
+        [(1, 20.0, true), (1, 20.0, false), (1, 60.0, false), (3, 5.0, true), (3, 20.0, false)]
+    {
+        for bursts in [[1_000, 60], [2_000, 150]] {
+            let rejected = (1..=4).map(|seed| reads_rejected(hosts, reads, bursts, is_young, seed)).sum::<f64>() / 4.0;
+            assert!(rejected < 0.1, "{rejected} of {reads} reads a second on {hosts} hosts, {bursts:?}, {is_young}");
+        }
+    }
+}
+
+#[test]
+fn a_service_that_fails_its_excess_at_the_end_of_each_second_stays_limited() {
+    for (hosts, seed) in [(1, 1), (1, 2), (3, 1), (3, 2)] {
+        let (mut load, mut arrived) = (Load::steady(hosts, &[(S, 100.0)], seed), [0; 30]);
+        restart(&mut load);
+        let after = load.run(30, |call| {
+            let in_second = &mut arrived[call.at_ms as usize / 1_000];
+            *in_second += 1;
+            if *in_second > 30 * hosts { failure("http_500") } else { success() }
+        })[0];
+        assert!(after.failed < after.served && after.rejected > after.served, "{hosts} hosts: {after:?}");
+    }
+}
 
 #[test]
 fn a_warm_service_has_all_its_traffic_within_a_second_of_the_first_probe() {
