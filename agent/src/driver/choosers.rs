@@ -1,4 +1,4 @@
-//! The connections that follow the weights of each service.
+//! The connections that follow the weights of each service. Only one of them at a time is asked to test instances.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -18,8 +18,12 @@ pub(super) struct Choosers {
 
 #[derive(Debug, Default)]
 struct Followers {
-    sent: Arc<Weights>,
+    /// The latest weights, and the same without their tests.
+    with_tests: Arc<Weights>,
+    without_tests: Arc<Weights>,
     until: BTreeMap<ConnectionId, MonoTime>,
+    /// The latest tester, and the end of its turn.
+    tester: Option<(ConnectionId, MonoTime)>,
 }
 
 impl Choosers {
@@ -37,17 +41,56 @@ impl Choosers {
         }
     }
 
-    /// Sends a service's weights to its followers, if they have changed.
-    pub(super) fn update(&mut self, now: MonoTime, service: &ServiceName, weights: &Arc<Weights>) {
+    /// Sends a follower its latest weights, even if they have not changed.
+    pub(super) fn repeat(&self, connection: ConnectionId, service: &ServiceName) {
+        if let Some(followers) = self.services.get(service) {
+            self.send(connection, followers.weights_of(connection));
+        }
+    }
+
+    /// Sends a service's weights to the followers for which they have changed.
+    pub(super) fn update(&mut self, now: MonoTime, service: &ServiceName, weights: Weights) {
         let Some(followers) = self.services.get_mut(service) else { return };
         followers.until.retain(|connection, until| now < *until && self.connections.contains_key(connection));
         if followers.until.is_empty() {
             self.services.remove(service);
-        } else if followers.sent != *weights {
-            followers.sent = Arc::clone(weights);
-            followers.until.keys().for_each(|connection| self.connections[connection].put(weights));
+            return;
+        }
+        let earlier_tester = followers.tester();
+        if !weights.to_test.is_empty() {
+            followers.pass_turn(now);
+        }
+        let without_tests = Weights { to_test: Vec::new(), ..weights.clone() };
+        let concerns_all = *followers.without_tests != without_tests;
+        if concerns_all || *followers.with_tests != weights || followers.tester() != earlier_tester {
+            (followers.with_tests, followers.without_tests) = (Arc::new(weights), Arc::new(without_tests));
+            let testers = [earlier_tester, followers.tester()];
+            for connection in followers.until.keys().filter(|each| concerns_all || testers.contains(&Some(**each))) {
+                self.connections[connection].put(followers.weights_of(*connection));
+            }
+        }
+    }
+}
+
+impl Followers {
+    fn tester(&self) -> Option<ConnectionId> {
+        self.tester.map(|(connection, _)| connection)
+    }
+
+    fn weights_of(&self, connection: ConnectionId) -> &Arc<Weights> {
+        if self.tester() == Some(connection) { &self.with_tests } else { &self.without_tests }
+    }
+
+    /// Moves on to the next follower, if the tester has had its turn or has left.
+    fn pass_turn(&mut self, now: MonoTime) {
+        if self.tester.is_none_or(|(tester, until)| now >= until || !self.until.contains_key(&tester)) {
+            let later = self.until.keys().find(|connection| Some(**connection) > self.tester());
+            self.tester = later.or(self.until.keys().next()).map(|connection| (*connection, now + TURN));
         }
     }
 }
 
 const FOLLOWED_FOR: Duration = Duration::from_secs(60);
+
+/// A process may be idle, or have an adapter that makes no tests.
+const TURN: Duration = Duration::from_secs(2);

@@ -51,14 +51,15 @@ impl Driver {
         let endpoints = self.engine.services().views_from(service.as_str()).skip(1);
         let forced_open = endpoints.filter(|endpoint| endpoint.state() == StateKind::ForcedOpen).count();
         self.instances.offer(now, service, offered.saturating_sub(forced_open as u32).max(1));
-        let weights = if self.instances.of(service.as_str()).is_some() {
+        if self.instances.of(service.as_str()).is_some() {
             self.choosers.follow(now, connection, service);
-            self.push_weights(now, service)
+            self.push_weights(now, service);
+            self.choosers.repeat(connection, service);
         } else {
             // No change would reach the client, so its calls must ask the breakers of their instances.
-            Arc::new(Weights { service: service.to_string(), guards_all: true, ..Weights::default() })
-        };
-        self.choosers.send(connection, &weights);
+            let weights = Weights { service: service.to_string(), guards_all: true, ..Weights::default() };
+            self.choosers.send(connection, &Arc::new(weights));
+        }
     }
 
     pub(super) fn receive_instances(&mut self, now: MonoTime, host: HostId, service: &ServiceName, evidence: Evidence) {
@@ -134,7 +135,7 @@ impl Driver {
         }
     }
 
-    fn push_weights(&mut self, now: MonoTime, service: &ServiceName) -> Arc<Weights> {
+    fn push_weights(&mut self, now: MonoTime, service: &ServiceName) {
         let guidance = self.instances.guidance(now, service, self.engine.services(), &*self.engine.config);
         let instances = guidance.instances.iter().map(|(instance, of)| InstanceWeight {
             instance: instance.to_string(),
@@ -142,7 +143,7 @@ impl Driver {
             is_failing: of.is_failing,
             is_guarded: of.is_guarded,
         });
-        let weights = Arc::new(Weights {
+        let weights = Weights {
             service: service.to_string(),
             guards_all: guidance.guards_all,
             slow_after_us: rounded(guidance.slow_after.map_or(0, encoding::micros)),
@@ -150,9 +151,8 @@ impl Driver {
             instances: instances.collect(),
             has_more: false,
             to_test: guidance.to_test.iter().map(ToString::to_string).collect(),
-        });
-        self.choosers.update(now, service, &weights);
-        weights
+        };
+        self.choosers.update(now, service, weights);
     }
 
     /// The live peers that follow this host in the order of ids, the known callers first. Each then hears as many.

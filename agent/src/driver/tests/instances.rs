@@ -97,6 +97,23 @@ fn a_broken_instance_is_tested_and_stays_in_view_until_it_answers() {
     assert!(stand.tests_after(&client, 1).is_empty() && stand.explained().starts_with("payments: healthy"));
 }
 
+#[test]
+fn one_process_at_a_time_is_asked_for_a_test_until_one_makes_it() {
+    let mut stand = Stand::new();
+    let clients = [(); 3].map(|()| stand.connect(Some(USER)));
+    let testers = |stand: &mut Stand| {
+        stand.tests_after(&clients[0], 1);
+        (0..clients.len()).filter(|index| !stand.tests_after(&clients[*index], 0).is_empty()).collect::<Vec<_>>()
+    };
+    assert!(testers(&mut stand).is_empty());
+    stand.chosen(&clients[0], "b", "failure", 1);
+    let mut turns: Vec<_> = (0..25).map(|_| testers(&mut stand)).skip_while(Vec::is_empty).collect();
+    turns.dedup();
+    assert_eq!(turns[..4], [[0], [1], [2], [0]]);
+    stand.chosen(&clients[1], "b", "failure", 1);
+    assert!(testers(&mut stand).is_empty());
+}
+
 fn outlier_events(stand: &Stand, service: &str, version: u16) -> Vec<String> {
     let service = ServiceName::parse(service).unwrap();
     let filter =
