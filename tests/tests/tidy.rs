@@ -168,7 +168,8 @@ fn every_reason_code_has_an_entry_in_the_manual_and_every_entry_a_code() {
     let arms = reasons.split_once("pub fn code(").unwrap().1.split_once("\n    }\n").unwrap().0;
     let of_agent = arms.lines().filter_map(|line| line.split_once("=> \"")?.1.strip_suffix("\","));
     let of_libraries = ["breaker_open", "local_breaker", "no_agent", "no_instances", "test", "unconfirmed"];
-    let codes: BTreeSet<&str> = of_agent.chain(["drill", "limit_over"]).chain(of_libraries).collect();
+    let of_events = ["drill", "limit_over", "outlier", "outlier_over"];
+    let codes: BTreeSet<&str> = of_agent.chain(of_events).chain(of_libraries).collect();
     let entries = manual
         .split_once("## Reason codes")
         .unwrap()
