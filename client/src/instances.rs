@@ -4,6 +4,7 @@
 mod failures;
 mod flight;
 mod name;
+mod notes;
 mod pick;
 mod reports;
 mod table;
@@ -21,10 +22,10 @@ pub use self::flight::ChosenCall;
 pub(crate) use self::flight::Flight;
 pub use self::pick::Order;
 pub use self::table::Offer;
-use self::table::Table;
-pub(crate) use self::table::{Next, Progress};
+pub(crate) use self::table::{Next, Progress, Table};
 pub(crate) use self::weights::Link;
-use crate::wire::instances::{ChoiceReport, Weights};
+use crate::wire::instances::Weights;
+use crate::wire::waiting::WaitMessage;
 
 /// The balancers of a client and its clones.
 #[derive(Debug, Default)]
@@ -90,7 +91,7 @@ impl Balancers {
     }
 
     /// Passes on what is unsent. Returns whether to call again after [`CHOICE_INTERVAL`].
-    pub(crate) fn report(&self, now: Instant, mut send: impl FnMut(ChoiceReport)) -> bool {
+    pub(crate) fn report(&self, now: Instant, mut send: impl FnMut(WaitMessage)) -> bool {
         self.signal.is_urgent.store(false, Ordering::SeqCst);
         let mut is_any_watched = false;
         for (service, balancer) in &self.registry().services {

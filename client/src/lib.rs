@@ -37,6 +37,9 @@
 mod adapters;
 mod admin;
 mod agent_loss;
+#[cfg(feature = "_internal")]
+#[doc(hidden)]
+pub mod balance;
 pub mod blocking;
 mod call;
 mod cancel;

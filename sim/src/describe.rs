@@ -75,12 +75,14 @@ impl Names {
             }
             FaultKind::NotFound { .. } => (format!("Bad deploy of {services}"), "calls get a 404 at once".to_owned()),
             FaultKind::RateLimit { to, .. } => (format!("Rate limit of {services}"), throttled(*to)),
-            FaultKind::PerHost { hosts, effect: HostEffect::Errors { rate, mode }, .. } => {
-                (on(&format!("Error injection in {services} for"), hosts), failing(*rate, *mode))
-            }
-            FaultKind::PerHost { hosts, effect: HostEffect::Quota { to, .. }, .. } => {
-                (on(&format!("Rate limit of {services} for"), hosts), format!("each host's {}", throttled(*to)))
-            }
+            FaultKind::PerHost { hosts, caller, effect: HostEffect::Errors { rate, mode }, .. } => (
+                on(&format!("Error injection in {services} for{}", caller_on(caller.as_deref())), hosts),
+                failing(*rate, *mode),
+            ),
+            FaultKind::PerHost { hosts, caller, effect: HostEffect::Quota { to, .. }, .. } => (
+                on(&format!("Rate limit of {services} for{}", caller_on(caller.as_deref())), hosts),
+                format!("each host's {}", throttled(*to)),
+            ),
             FaultKind::ServiceSlow { by, .. } => {
                 (format!("Slowdown of {services}"), format!("calls take {} longer", time(*by)))
             }
@@ -222,6 +224,10 @@ pub fn percent_of(part: u64, whole: u64) -> String {
 pub fn sentence(clause: &str) -> String {
     let mut characters = clause.chars();
     characters.next().map(|first| format!("{}{}.", first.to_uppercase(), characters.as_str())).unwrap_or_default()
+}
+
+fn caller_on(caller: Option<&str>) -> String {
+    caller.map(|name| format!(" {name} on")).unwrap_or_default()
 }
 
 fn failing(rate: f64, mode: Down) -> String {

@@ -39,7 +39,8 @@ use breaker_agent::storage::peers::SavedPeers;
 use breaker_client::views::HistoryQuery;
 use breaker_client::wire::WithPeers;
 use breaker_client::{Client, Connector, Options};
-use futures_util::FutureExt;
+use futures_util::stream::FuturesUnordered;
+use futures_util::{FutureExt, StreamExt};
 use rand::rngs::StdRng;
 use rand::{Rng, RngExt, SeedableRng};
 use tokio::sync::{Notify, watch};
@@ -49,7 +50,7 @@ use crate::fabric::{Clock, Ended, Port, node_name};
 use crate::listener::{self, Dialer};
 use crate::news::News;
 use crate::outcome::Remembered;
-use crate::world::{Batches, HostChange, IncarnationFacts, Spent, World};
+use crate::world::{Batches, Clients, HostChange, IncarnationFacts, Spent, World};
 
 /// A host, across all restarts of its agent.
 pub struct Host {
@@ -220,7 +221,7 @@ impl Host {
         let ended = match &self.setup.agent {
             None => {
                 self.around.world.host_changed(self.number, self.around.clock.now(), HostChange::Started);
-                self.applications(None).await
+                self.applications(Clients::default()).await
             }
             Some(agent) => self.guarded(agent).await,
         };
@@ -301,20 +302,28 @@ impl Host {
         } else {
             client.with_workers(u32::MAX)
         };
+        let process = |number: usize| {
+            let options = Options { seed: seed ^ (number as u64 + 1), ..Options::default() };
+            let (client, link) = Client::unspawned(self.connector(APPLICATION_USER), &options);
+            ((number, client.with_unknown_workers()), link)
+        };
+        let (of_processes, mut links): (_, FuturesUnordered<_>) =
+            self.around.world.processes(self.number).into_iter().map(process).unzip();
         // The agent first: it must be there before it is asked.
         tokio::select! {
             biased;
             ended = self.agents(agent) => ended,
-            ended = self.applications(Some(client.clone())) => ended,
+            ended = self.applications(Clients { shared: Some(client.clone()), of_processes }) => ended,
             ended = self.count(agent, &client) => ended,
             ended = self.operators(agent) => ended,
             ended = self.viewer(&client) => ended,
             () = link => Err("the client's task has ended".into()),
+            Some(()) = links.next() => Err("the task of a process's client has ended".into()),
         }
     }
 
     /// The applications. Those that are done leave the agent running.
-    async fn applications(&self, client: Option<Client>) -> Ended {
+    async fn applications(&self, clients: Clients) -> Ended {
         let (calls, seed) = (self.port.bind_calls()?, self.lock().rng.random());
         let (services, seed) = (Arc::clone(&self.around.services), self.setup.arrivals.unwrap_or(seed));
         let batches = self
@@ -332,7 +341,7 @@ impl Host {
         tokio::select! {
             biased;
             () = reports => {}
-            ended = self.around.world.callers(self.number, client, batches.clone(), calls, services, seed) => ended?,
+            ended = self.around.world.callers(self.number, clients, batches.clone(), calls, services, seed) => ended?,
         }
         pending().await
     }

@@ -125,10 +125,17 @@ pub struct Shape {
     pub cache_hits: f64,
     /// The time that the network adds to each of its answers, beyond the links.
     pub distance: Duration,
+    /// From when and until when its service's name lists it, if it is an instance.
+    pub listed: (Duration, Duration),
 }
 
 impl Shape {
     pub const CACHE_HIT: Duration = Duration::from_millis(2);
+
+    /// Returns whether callers can find it at that time.
+    pub fn is_listed(&self, at: Duration) -> bool {
+        (self.listed.0..self.listed.1).contains(&at)
+    }
 
     /// Returns the mean latency in seconds, given its median without a cache.
     pub fn mean(&self, median: Duration) -> f64 {
@@ -140,7 +147,13 @@ impl Shape {
 impl Default for Shape {
     /// One call in a hundred takes twice the median.
     fn default() -> Self {
-        Self { workers: None, spread: 0.3, cache_hits: 0.0, distance: Duration::ZERO }
+        Self {
+            workers: None,
+            spread: 0.3,
+            cache_hits: 0.0,
+            distance: Duration::ZERO,
+            listed: (Duration::ZERO, Duration::MAX),
+        }
     }
 }
 
@@ -196,8 +209,8 @@ pub enum FaultKind {
     NotFound { service: String },
     /// It throttles calls above `to` a second, and may say when to retry.
     RateLimit { service: String, to: f64, retry_after: Option<Duration> },
-    /// It fails or throttles the calls of these hosts only.
-    PerHost { service: String, hosts: Vec<usize>, effect: HostEffect },
+    /// It fails or throttles the calls of these hosts only, or of one named caller on them.
+    PerHost { service: String, hosts: Vec<usize>, caller: Option<String>, effect: HostEffect },
     /// Its calls take longer by `by`.
     ServiceSlow { service: String, by: Duration },
     /// Its capacity falls to this share.

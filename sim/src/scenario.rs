@@ -7,6 +7,7 @@ pub mod builtin;
 pub mod file;
 pub mod month;
 pub mod notes;
+pub mod pods;
 pub mod replicas;
 pub mod request;
 pub mod swarm;

@@ -29,6 +29,7 @@ use crate::trace::Recorder;
 
 pub(crate) mod agents;
 mod balancer;
+mod broken_instances;
 mod caller_log;
 mod callers;
 pub(crate) mod calls;
@@ -36,6 +37,7 @@ pub(crate) mod facts;
 mod invariants;
 pub(crate) mod kinds;
 pub(crate) mod ledger;
+mod listings;
 mod metrics;
 mod odds;
 mod openings;
@@ -63,7 +65,7 @@ pub use facts::{Findings, IncarnationFacts, NetworkFacts, Spent, Status};
 pub use metrics::REST;
 pub use overrides::Reply;
 
-use callers::{Applications, CallsInFlight};
+use callers::{Applications, CallsInFlight, ConnectionPools};
 use facts::WorldEvent;
 use ledger::bin_of;
 use roster::PathId;
@@ -77,6 +79,14 @@ pub struct World {
 
 /// Tells the simulated time. Agents' observers are sent between threads by their type, so this must be too.
 pub type Clock = Arc<dyn Fn() -> Duration + Send + Sync>;
+
+/// The ways of a host's applications to its agent. There are none in the modes without agents.
+#[derive(Default)]
+pub struct Clients {
+    pub shared: Option<Client>,
+    /// By the numbers that [`World::processes`] returns.
+    pub of_processes: BTreeMap<usize, Client>,
+}
 
 /// A fault begins or ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -124,7 +134,7 @@ impl World {
     pub fn callers(
         &self,
         host: usize,
-        client: Option<Client>,
+        Clients { shared: client, of_processes: processes }: Clients,
         batches: Option<Arc<Batches>>,
         socket: Arc<dyn Datagrams>,
         services: Arc<BTreeMap<String, SocketAddr>>,
@@ -135,6 +145,8 @@ impl World {
             world: self.clone(),
             host,
             client,
+            processes,
+            connections: ConnectionPools::default(),
             batches,
             rivals: Mutex::default(),
             retry_accounts: Mutex::default(),
@@ -248,6 +260,7 @@ impl World {
         state.judge.finish(&state.facts, at, network);
         let milestones = state.watch.milestones(&state.facts);
         let views = state.views.judge(&state.facts);
+        let names = state.views.names.judge(&state.facts);
         let callers = state.caller_log.finish(&state.facts, at);
         let metrics = state.watch.finish(&state.facts, at, network).into_iter();
         let metrics = metrics.chain(views.metrics()).chain(caller_log::metrics(&callers.total)).collect();
@@ -258,7 +271,7 @@ impl World {
             timeline: state.timeline.moments(&state.facts, &milestones),
             partitions: state.watch.partitions(&state.facts, state.timeline.names(), at),
             metrics,
-            invariants: state.judge.verdicts().into_iter().chain([views.invariant()]).collect(),
+            invariants: state.judge.verdicts().into_iter().chain([views.invariant(), names]).collect(),
             warnings: metrics::warnings(&state.facts),
             wrong_views: views.into_wrong_views(),
             openings: state.openings.outcomes(&state.facts),

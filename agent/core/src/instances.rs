@@ -1,22 +1,25 @@
 //! Weighs the instances that balancers offer as alternatives. A weight moves calls, and rejects none.
 //!
-//! Each bad call beyond what an instance's siblings explain divides its weight by four (`weight`). A weight has no state
-//! and no probe: the evidence fades, so a trickle returns by itself, and renews the evidence if the fault remains. Hosts pool
-//! their evidence, so they share that trickle. Weights give way if the healthy instances cannot carry the load
-//! (`load` and `relief`).
+//! Each bad call beyond what an instance's siblings explain divides its weight by four (`weight`). A weight has no state:
+//! the evidence fades, so a trickle returns by itself, and renews the evidence if the fault remains. Hosts pool their
+//! evidence, so they share that trickle. Weights give way if the healthy instances cannot carry the load (`load` and
+//! `relief`). `health` has each instance's state, and replaces the trickle of a broken one with single tests.
 //!
 //! Instances are not in the table of services. They need no breaker, and so cannot displace one.
 
+mod blame;
 mod delay;
 mod evidence;
 mod guidance;
+mod health;
 mod load;
+mod lookups;
 mod outliers;
 mod overload;
 mod recent;
 mod record;
 mod relief;
-mod runs;
+mod run;
 mod shortage;
 mod siblings;
 mod weight;
@@ -28,11 +31,14 @@ use crate::name::{HostId, ServiceName};
 use crate::outcome::Call;
 use crate::services::Services;
 use crate::time::MonoTime;
+pub use blame::{PROXIES, Process};
 pub use evidence::{AUDIENCE_MAX, Counts, Evidence, Instance, InstanceEvidence, LISTED_MAX};
 pub use guidance::{ChoiceGuidance, InstanceGuidance, is_weighted, observation_of};
+pub use health::State;
+pub use lookups::{Answer, Unlisted};
 pub use outliers::{Faults, Outliers, Usage, spread_weight};
 pub use record::Observation;
-pub use runs::{LatestCall, LatestCalls, RunReport};
+pub use run::{LatestCall, LatestCalls, RunReport};
 pub use siblings::Siblings;
 pub use weight::Weight;
 
@@ -69,12 +75,32 @@ impl Instances {
         }
     }
 
-    /// Records identical calls to an instance.
-    pub fn record(&mut self, now: MonoTime, service: &ServiceName, instance: &str, seen: Observation, calls: u32) {
+    /// Records a library's DNS answer. A single address matters only for a service that has had several.
+    pub fn record_lookup(&mut self, now: MonoTime, service: &ServiceName, answer: Answer<'_>) {
+        if answer.addresses.len() > 1 || self.services.contains_key(service) {
+            self.update(now, service, |siblings| siblings.record_lookup(now, answer));
+        }
+    }
+
+    /// See [`Siblings::record_test`].
+    pub fn record_test(&mut self, now: MonoTime, service: &ServiceName, instance: &str) {
+        if self.services.contains_key(service) {
+            self.update(now, service, |siblings| siblings.record_test(now, instance));
+        }
+    }
+
+    /// Records identical calls of a process to an instance.
+    pub fn record(
+        &mut self,
+        now: MonoTime,
+        process: Process,
+        service: &ServiceName,
+        (instance, seen, calls): (&str, Observation, u32),
+    ) {
         let siblings = self.of(service.as_str());
         let has_room = self.tracked < INSTANCES_MAX && siblings.is_none_or(|of| of.called().len() < SIBLINGS_MAX);
         if has_room || siblings.is_some_and(|of| of.has_called(instance)) {
-            self.update(now, service, |siblings| siblings.record(now, instance, seen, calls));
+            self.update(now, service, |siblings| siblings.record_of(now, process, instance, seen, calls));
         } else {
             self.limited_at = Some(now);
         }
@@ -82,7 +108,7 @@ impl Instances {
 
     /// Keeps the kind of a call that was just recorded as failed, for the views.
     pub fn note_failure(&mut self, service: &str, instance: &str, call: &Call) {
-        self.outliers_mut(service).into_iter().for_each(|outliers| outliers.runs.note_kind(instance, call));
+        self.outliers_mut(service).into_iter().for_each(|outliers| outliers.health.note_kind(instance, call));
     }
 
     /// Takes a peer's evidence, if this host balances the service too.
@@ -127,7 +153,7 @@ impl Instances {
         let siblings = self.services.entry(service.clone()).or_insert_with(|| Siblings::new(now));
         let before = siblings.called().len();
         change(siblings);
-        self.tracked += siblings.called().len() - before;
+        self.tracked = self.tracked + siblings.called().len() - before;
         self.deadline = self.deadline.into_iter().chain([siblings.deadline()]).min();
     }
 }

@@ -21,9 +21,17 @@ struct Followers {
     /// The latest weights, and the same without their tests.
     with_tests: Arc<Weights>,
     without_tests: Arc<Weights>,
-    until: BTreeMap<ConnectionId, MonoTime>,
+    by_connection: BTreeMap<ConnectionId, Follower>,
     /// The latest tester, and the end of its turn.
     tester: Option<(ConnectionId, MonoTime)>,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Follower {
+    until: MonoTime,
+    /// When it last reported calls, and how long before that it had.
+    called_at: MonoTime,
+    pause: Duration,
 }
 
 impl Choosers {
@@ -32,7 +40,15 @@ impl Choosers {
     }
 
     pub(super) fn follow(&mut self, now: MonoTime, connection: ConnectionId, service: &ServiceName) {
-        self.services.entry(service.clone()).or_default().until.insert(connection, now + FOLLOWED_FOR);
+        let (followers, until) = (self.services.entry(service.clone()).or_default(), now + FOLLOWED_FOR);
+        let new = Follower { until, called_at: now, pause: Duration::ZERO };
+        followers.by_connection.entry(connection).or_insert(new).until = until;
+    }
+
+    pub(super) fn note_calls(&mut self, now: MonoTime, connection: ConnectionId, service: &ServiceName) {
+        if let Some(of) = self.services.get_mut(service).and_then(|all| all.by_connection.get_mut(&connection)) {
+            (of.called_at, of.pause) = (now, now.since(of.called_at));
+        }
     }
 
     pub(super) fn send(&self, connection: ConnectionId, weights: &Arc<Weights>) {
@@ -49,23 +65,31 @@ impl Choosers {
     }
 
     /// Sends a service's weights to the followers for which they have changed.
-    pub(super) fn update(&mut self, now: MonoTime, service: &ServiceName, weights: Weights) {
+    pub(super) fn update(
+        &mut self,
+        now: MonoTime,
+        service: &ServiceName,
+        weights: Weights,
+        may_test: impl Fn(ConnectionId) -> bool,
+    ) {
         let Some(followers) = self.services.get_mut(service) else { return };
-        followers.until.retain(|connection, until| now < *until && self.connections.contains_key(connection));
-        if followers.until.is_empty() {
+        followers.by_connection.retain(|connection, of| now < of.until && self.connections.contains_key(connection));
+        if followers.by_connection.is_empty() {
             self.services.remove(service);
             return;
         }
         let earlier_tester = followers.tester();
         if !weights.to_test.is_empty() {
-            followers.pass_turn(now);
+            followers.pass_turn(now, may_test);
         }
         let without_tests = Weights { to_test: Vec::new(), ..weights.clone() };
         let concerns_all = *followers.without_tests != without_tests;
         if concerns_all || *followers.with_tests != weights || followers.tester() != earlier_tester {
             (followers.with_tests, followers.without_tests) = (Arc::new(weights), Arc::new(without_tests));
             let testers = [earlier_tester, followers.tester()];
-            for connection in followers.until.keys().filter(|each| concerns_all || testers.contains(&Some(**each))) {
+            for connection in
+                followers.by_connection.keys().filter(|each| concerns_all || testers.contains(&Some(**each)))
+            {
                 self.connections[connection].put(followers.weights_of(*connection));
             }
         }
@@ -81,16 +105,20 @@ impl Followers {
         if self.tester() == Some(connection) { &self.with_tests } else { &self.without_tests }
     }
 
-    /// Moves on to the next follower, if the tester has had its turn or has left.
-    fn pass_turn(&mut self, now: MonoTime) {
-        if self.tester.is_none_or(|(tester, until)| now >= until || !self.until.contains_key(&tester)) {
-            let later = self.until.keys().find(|connection| Some(**connection) > self.tester());
-            self.tester = later.or(self.until.keys().next()).map(|connection| (*connection, now + TURN));
+    /// Once the tester has had its turn or has left, moves on to the other follower whose next call is expected first.
+    fn pass_turn(&mut self, now: MonoTime, may_test: impl Fn(ConnectionId) -> bool) {
+        let is_able = |connection| self.by_connection.contains_key(&connection) && may_test(connection);
+        if self.tester.is_none_or(|(tester, until)| now >= until || !is_able(tester)) {
+            let able = self.by_connection.iter().filter(|(connection, _)| is_able(**connection));
+            let next = able.min_by_key(|(connection, of)| {
+                (Some(**connection) == self.tester(), now.since(of.called_at).abs_diff(of.pause))
+            });
+            self.tester = next.map(|(connection, _)| (*connection, now + TURN));
         }
     }
 }
 
 const FOLLOWED_FOR: Duration = Duration::from_secs(60);
 
-/// A process may be idle, or have an adapter that makes no tests.
+/// A process may be idle, or have a balancer that makes no tests.
 const TURN: Duration = Duration::from_secs(2);

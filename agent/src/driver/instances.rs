@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use breaker_client::wire::instances::{InstanceWeight, Weights};
+use breaker_client::wire::instances::{InstanceWeight, Lookup, Weights};
 
 use super::Driver;
 use crate::core::breaker::state::StateKind;
@@ -12,7 +12,7 @@ use crate::core::cluster::Authority;
 use crate::core::digest::Liveness;
 use crate::core::fnv::Fnv;
 use crate::core::instances::{
-    AUDIENCE_MAX, Evidence, Faults, LatestCalls, Observation, is_instance, is_weighted, observation_of,
+    AUDIENCE_MAX, Answer, Evidence, Faults, LatestCalls, Observation, is_instance, is_weighted, observation_of,
 };
 use crate::core::name::{HostId, ServiceName};
 use crate::core::outcome::Outcome;
@@ -28,6 +28,9 @@ impl Driver {
             self.take_offer(now, connection, &service, choices.offered);
         }
         self.instances.record_guard(now, service.as_str(), self.engine.services());
+        if !choices.calls.is_empty() {
+            self.choosers.note_calls(now, connection, &service);
+        }
         let policy = self.engine.config.policy_of(&service);
         for InstanceCalls { instance, calls, was_overdue, end } in choices.calls {
             let seen = match &end {
@@ -36,7 +39,7 @@ impl Driver {
                 Some(call) => observation_of(&policy, call, was_overdue),
             };
             let Some(seen) = seen.filter(|_| calls > 0 && is_instance(&instance)) else { continue };
-            self.instances.record(now, &service, &instance, seen, calls);
+            self.instances.record(now, connection.0, &service, (&instance, seen, calls));
             let (Observation::Failed { .. }, Some(call)) = (seen, end) else { continue };
             self.instances.note_failure(service.as_str(), &instance, &call);
             if is_weighted(&service, self.engine.services(), &*self.engine.config)
@@ -44,6 +47,19 @@ impl Driver {
             {
                 self.engine.registry.expect_instance_failures(now, service.as_str(), calls);
             }
+        }
+    }
+
+    pub(super) fn take_lookup(&mut self, now: MonoTime, lookup: &Lookup) {
+        let Lookup { service, name, is_continued, addresses } = lookup;
+        if let Ok(service) = ServiceName::parse(service) {
+            self.instances.record_lookup(now, &service, Answer { name, addresses, is_continued: *is_continued });
+        }
+    }
+
+    pub(super) fn take_test(&mut self, now: MonoTime, service: &str, instance: &str) {
+        if let Ok(service) = ServiceName::parse(service) {
+            self.instances.record_test(now, &service, instance);
         }
     }
 
@@ -86,7 +102,7 @@ impl Driver {
         if self.takes_evidence(host, service)
             && let Some(outliers) = self.instances.outliers_mut(service.as_str())
         {
-            outliers.runs.receive(now, host, calls);
+            outliers.health.receive(now, host, calls);
         }
     }
 
@@ -112,7 +128,7 @@ impl Driver {
 
     /// A lost message is replaced by the next, or by the peer's own calls.
     fn share_instances(&mut self, now: MonoTime, service: ServiceName, evidence: Option<Evidence>) {
-        if let Some(calls) = self.instances.outliers_mut(service.as_str()).and_then(|of| of.runs.share(now)) {
+        if let Some(calls) = self.instances.outliers_mut(service.as_str()).and_then(|of| of.health.share(now)) {
             let (to, host, service) = (self.audience(now, &service), self.engine.me(), service.clone());
             self.engine.outlets.questions.try_send(ToPeers::LatestCalls { to, host, service, calls }).ok();
         }
@@ -151,8 +167,10 @@ impl Driver {
             instances: instances.collect(),
             has_more: false,
             to_test: guidance.to_test.iter().map(ToString::to_string).collect(),
+            out: guidance.out.iter().map(ToString::to_string).collect(),
         };
-        self.choosers.update(now, service, weights);
+        let health = self.instances.of(service.as_str()).map(|of| &of.outliers.health);
+        self.choosers.update(now, service, weights, |process| health.is_none_or(|of| !of.is_at_fault(process.0)));
     }
 
     /// The live peers that follow this host in the order of ids, the known callers first. Each then hears as many.

@@ -114,6 +114,8 @@ impl Driver {
                 self.own_breaker_line(turn, &service, is_rejecting, rejected);
             }
             LineRequest::Choices(choices) => self.take_choices(turn.now, turn.connection, choices),
+            LineRequest::Lookup(lookup) => self.take_lookup(turn.now, &lookup),
+            LineRequest::Testing { service, instance } => self.take_test(turn.now, &service, &instance),
             LineRequest::Waiting(report) => self.take_queue(turn.now, turn.connection, &report),
             LineRequest::Pool(report) => {
                 return self.take_pool(turn.now, turn.connection, report).map(LineReply::Limits);

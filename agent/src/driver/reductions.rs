@@ -4,6 +4,7 @@ use breaker_client::text::brief;
 use breaker_client::wire::{Event, OUTLIER, OUTLIER_OVER, Reason};
 
 use super::Driver;
+use crate::core::instances::Unlisted;
 use crate::core::name::ServiceName;
 use crate::core::outage::FirstFailure;
 use crate::core::time::MonoTime;
@@ -19,7 +20,7 @@ impl Driver {
         let begun = self.reductions.update(now, service, siblings);
         let (failures, node) = (self.recorder.failures(), &self.engine.identity.node);
         self.reductions.keep_first_failures(now, service.as_str(), |instance| {
-            let run = siblings.outliers.runs.of(instance).filter(|run| run.calls().failed > 0.0)?;
+            let run = siblings.outliers.health.run(instance).filter(|run| run.calls().failed > 0.0)?;
             let of_run = FirstFailure {
                 node: run.first_host.as_ref().map_or_else(|| node.clone(), ToString::to_string),
                 kind: run.first_kind.clone(),
@@ -40,17 +41,15 @@ impl Driver {
     pub(super) fn end_reductions(&mut self, now: MonoTime) {
         for Ended { service, instance, since, lasted } in self.reductions.end(now) {
             let [lasted, ago] = [lasted, OVER_AFTER].map(millis).map(brief);
-            let text = if self
-                .instances
-                .of(service.as_str())
-                .is_some_and(|of| of.outliers.runs.has_answered_since(&instance, since))
-            {
-                tracing::info!(%service, %instance, "instance is no longer an outlier, after {lasted}");
-                format!("it answers again, and was one for {lasted} until {ago} ago")
-            } else {
-                tracing::info!(%service, %instance, "instance is no longer called, and was an outlier for {lasted}");
-                format!("it is no longer called, and was one for {lasted} until {ago} ago")
+            let health = self.instances.of(service.as_str()).map(|of| &of.outliers.health);
+            let cause = match health.and_then(|of| of.unlisted(&instance)) {
+                Some(Unlisted::Left) => "has left the DNS answer",
+                Some(Unlisted::Alone) => "is the only address in the DNS answer",
+                None if health.is_some_and(|of| of.has_answered_since(&instance, since)) => "answers again",
+                None => "is no longer called",
             };
+            tracing::info!(%service, %instance, "instance is no longer an outlier, after {lasted}: it {cause}");
+            let text = format!("it {cause}, and was one for {lasted} until {ago} ago");
             self.announce(now, &[event(&service, &instance, OUTLIER_OVER, text)]);
         }
     }

@@ -26,6 +26,8 @@ impl Driver {
             WaitMessage::Report(report) => return self.take_queue(now, connection, &report),
             WaitMessage::Choice(report) => return self.take_choices(now, connection, report.into()),
             WaitMessage::SecondAttempt(attempt) => return self.count_second_attempt(&attempt),
+            WaitMessage::Lookup(lookup) => return self.take_lookup(now, &lookup),
+            WaitMessage::Testing { service, instance } => return self.take_test(now, &service, &instance),
             WaitMessage::Serves { service } => return self.add_served(connection, &service),
             WaitMessage::Hold { permit } => return registry.hold_slot(holder, PermitId::from_u64(permit)),
             WaitMessage::Release { permit } => return registry.release_slot(holder, PermitId::from_u64(permit)),

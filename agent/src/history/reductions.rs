@@ -55,7 +55,7 @@ impl Reductions {
                 // Its share of the evidence counts as one call, so it stands only until more are made.
                 let share = of.calls.calls() / (of.calls + of.siblings).calls().max(CALLS_MIN);
                 // Slow calls occur by chance, so only a failure dates a fault.
-                let run = siblings.outliers.runs.of(instance).filter(|run| run.calls().failed > 0.0);
+                let run = siblings.outliers.health.run(instance).filter(|run| run.calls().failed > 0.0);
                 let since = run.map_or(now, |run| run.began);
                 let service_since = self.since(service.as_str()).unwrap_or(since);
                 let (recent, first_failure) = ([share, 1.0], None);

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use breaker_client::wire::instances::{SecondAttempt, Weights};
+use breaker_client::wire::instances::{Lookup, SecondAttempt, Weights};
 use breaker_client::wire::waiting::WaitReport;
 use breaker_client::wire::workers::{Limits, PoolReport};
 use breaker_client::wire::{Failure, FallbackRule, Purpose, Rejection, Retry};
@@ -67,6 +67,12 @@ pub enum LineRequest {
     },
     Pool(PoolReport),
     Choices(Choices),
+    Lookup(Lookup),
+    /// The process begins a test of an instance.
+    Testing {
+        service: String,
+        instance: String,
+    },
     /// The application has a breaker of its own under this name.
     Claim {
         service: String,

@@ -7,7 +7,7 @@ use std::fmt::{Display, Write};
 use std::str::{FromStr, Split};
 use std::time::Duration;
 
-use breaker_client::wire::instances::SecondAttempt;
+use breaker_client::wire::instances::{Lookup, SecondAttempt};
 use breaker_client::wire::waiting::WaitReport;
 use breaker_client::wire::workers::{Learned, Limits, PoolDetails, PoolKind, PoolReport};
 use breaker_client::wire::{
@@ -53,6 +53,13 @@ pub fn parse(line: &str) -> Option<LineRequest> {
             let calls = vec![InstanceCalls { instance, calls, was_overdue, end }];
             LineRequest::Choices(Choices { service, offered: 0, calls })
         }
+        "lookup" => LineRequest::Lookup(Lookup {
+            service,
+            name: fields.text().to_owned(),
+            is_continued: fields.text() == "1",
+            addresses: fields.text().split_terminator(',').map(str::to_owned).collect(),
+        }),
+        "testing" => LineRequest::Testing { service, instance: fields.text().to_owned() },
         "repeated" => LineRequest::SecondAttempt(SecondAttempt {
             service,
             is_late: fields.text() == "late",
@@ -195,8 +202,10 @@ pub fn write(reply: &LineReply, out: &mut String) {
                 line.verb("weight").field(&weights.service).field(&of.instance).field(of.weight_ppm);
                 line.field(u8::from(of.is_failing)).field(u8::from(of.is_guarded)).0.push('\n');
             }
-            for instance in &weights.to_test {
-                line.verb("test").field(&weights.service).field(instance).0.push('\n');
+            for (verb, instances) in [("out", &weights.out), ("test", &weights.to_test)] {
+                for instance in instances {
+                    line.verb(verb).field(&weights.service).field(instance).0.push('\n');
+                }
             }
             line.verb("weights").field(&weights.service).field(u8::from(weights.guards_all));
             line.field(weights.slow_after_us).field(weights.spread_ppm)
@@ -274,7 +283,7 @@ fn word(variant: impl Serialize) -> String {
 }
 
 /// Tells clients which verbs they may send.
-const REVISION: u32 = 6;
+const REVISION: u32 = 7;
 
 /// The most durations of one run of successes.
 const DURATIONS_MAX: usize = 32;

@@ -3,6 +3,7 @@
 mod admission;
 
 use std::hash::BuildHasher;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
@@ -17,7 +18,7 @@ use super::retry::{Retries, RetryPolicy};
 use super::service::{Service, run_within};
 use crate::deadline;
 use crate::error::{CallError, Rejected};
-use crate::instances::{ChosenCall, Offer, Order};
+use crate::instances::{Balancer, ChosenCall, Offer, Order};
 use crate::options::AcquireOptions;
 use crate::wire::CallReport;
 
@@ -84,6 +85,11 @@ impl Service {
         options: AcquireOptions,
     ) -> Result<(Permit<'_>, ChosenCall), Rejected> {
         Admission { service: self, options, blocker: None }.admit(offer).await
+    }
+
+    pub(crate) fn balancer(&self) -> &Arc<Balancer> {
+        let (client, entry) = (self.client(), self.entry());
+        entry.balancer.get_or_init(|| client.balancers().of(entry.path(), client.random().into()))
     }
 
     async fn attempt_among<'i, S: AsRef<str>, T, E, F: Future<Output = Result<T, E>>>(

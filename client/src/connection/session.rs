@@ -35,7 +35,7 @@ use crate::fast_path::liveness::Liveness;
 use crate::fast_path::report_batcher::ReportBatcher;
 use crate::instances::{Balancers, CHOICE_INTERVAL, Link};
 use crate::pool::{Due, Pool, REPORT_INTERVAL};
-use crate::wire::instances::SECOND_ATTEMPTS_SINCE;
+use crate::wire::instances::{LOOKUPS_SINCE, SECOND_ATTEMPTS_SINCE};
 use crate::wire::waiting::{self, WaitMessage};
 use crate::wire::workers;
 use crate::wire::{BatchEntry, ClientCodec, FRAME_MAX, Request, RequestFrame, Response, Verdict, WireError};
@@ -259,8 +259,10 @@ impl Session {
     }
 
     fn report_choices(&mut self) {
-        self.is_choosing = self.balancers.report(Instant::now(), |report| {
-            waiting::encode(&WaitMessage::Choice(report), &mut self.out).expect("invariant: a report fits in a frame");
+        self.is_choosing = self.balancers.report(Instant::now(), |message| {
+            if self.version >= LOOKUPS_SINCE || matches!(message, WaitMessage::Choice(_)) {
+                waiting::encode(&message, &mut self.out).expect("invariant: a report fits in a frame");
+            }
         });
     }
 

@@ -1,5 +1,8 @@
 //! One service's instances in this process: their calls in flight and failures, and each step of a choice.
 
+#[cfg(feature = "_internal")]
+mod addresses;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -11,10 +14,12 @@ use tokio::time::Instant;
 use super::CHOICE_INTERVAL;
 use super::failures::RecentFailures;
 use super::name::{Name, Names};
+use super::notes::Notes;
 use super::pick::{Candidate, Order, Shuffle, better_of_two, first_usable, happens};
 use super::reports::Unsent;
 use super::weights::{Guidance, Link, WeightFeed};
-use crate::wire::instances::{ChoiceReport, Weights};
+use crate::wire::instances::Weights;
+use crate::wire::waiting::WaitMessage;
 use crate::wire::{CallReport, Outcome, micros};
 
 /// What one call may choose from.
@@ -94,6 +99,7 @@ pub(crate) struct Table {
     on_time: BTreeMap<u64, (Instant, Name)>,
     calls: u64,
     unsent: Unsent,
+    notes: Notes,
     /// Whether the background task's timer runs for this service.
     is_watched: bool,
     reported_at: Instant,
@@ -115,6 +121,7 @@ impl Table {
             on_time: BTreeMap::new(),
             calls: 0,
             unsent: Unsent::default(),
+            notes: Notes::default(),
             is_watched: false,
             reported_at: now,
             is_urgent: false,
@@ -138,7 +145,12 @@ impl Table {
             return Next::AcquireForService;
         }
         self.forget_idle(now);
-        let Some(index) = self.pick(now, offer, progress) else { return Next::NoInstance };
+        // A retry has already lost one attempt.
+        let may_test = offer.order == Order::Any
+            && progress.skipped.is_empty()
+            && self.failures.to_avoid(now, offer.caller).next().is_none();
+        let tested = may_test.then(|| self.take_test(now, offer.instances, false)).flatten();
+        let Some(index) = tested.or_else(|| self.pick(now, offer, progress)) else { return Next::NoInstance };
         let mut picked = self.take(now, offer, index);
         if picked.is_guarded || !has_permit {
             return Next::Acquire(picked);
@@ -159,9 +171,11 @@ impl Table {
             return None;
         }
         let at = |index: usize| {
-            names.at(offer.instances, index, |name| match candidate(now, feed, name, instances.get(name)) {
-                of if of.is_failing || *name == first.name => Candidate { weight: 0.0, ..of },
-                of => of,
+            names.at(offer.instances, index, |name| {
+                match candidate(now, feed, offer.order, name, instances.get(name)) {
+                    of if of.is_failing || *name == first.name => Candidate { weight: 0.0, ..of },
+                    of => of,
+                }
             })
         };
         let index = match offer.order {
@@ -175,15 +189,15 @@ impl Table {
         let name = self.names.at(offer.instances, index, Name::clone);
         let (is_guarded, is_tracked) = (self.feed.of(&name).is_guarded, self.enter(now, &name));
         let (weights_version, offered, caller) = (self.feed.version, offer.instances.len(), offer.caller);
-        let is_trial =
-            offer.order == Order::Preference && candidate(now, &self.feed, &name, self.instances.get(&name)).is_failing;
+        let is_trial = offer.order == Order::Preference
+            && candidate(now, &self.feed, offer.order, &name, self.instances.get(&name)).is_failing;
         Picked { index, name, is_guarded, is_trial, is_tracked, weights_version, caller, offered, started: None }
     }
 
     fn pick<S: AsRef<str>>(&mut self, now: Instant, offer: &Offer<'_, S>, progress: &Progress) -> Option<usize> {
         let Self { feed, names, instances, failures, order, rng, .. } = self;
         let len = offer.instances.len();
-        let weigh = |name: &Name| candidate(now, feed, name, instances.get(name));
+        let weigh = |name: &Name| candidate(now, feed, offer.order, name, instances.get(name));
         let mut at = |index: usize, avoided: &[&Name]| {
             names.at(offer.instances, index, |name| match weigh(name) {
                 of if avoided.contains(&name) || progress.skipped.contains(name) => Candidate { weight: 0.0, ..of },
@@ -205,6 +219,26 @@ impl Table {
             }
         }
         better_of_two(order.restart(len), is_spread, |index| at(index, &avoided), rng)
+    }
+
+    /// Begins a test that the agent asks for, and returns the index of its instance. Only a caller that keeps its
+    /// connections needs tests of instances that are not out.
+    pub(crate) fn take_test<S: AsRef<str>>(
+        &mut self,
+        now: Instant,
+        list: &[S],
+        includes_suspects: bool,
+    ) -> Option<usize> {
+        let Self { feed, names, notes, .. } = self;
+        let is_allowed = |name: &&String| {
+            let is_out = feed.of(name).is_out;
+            (is_out || includes_suspects) && notes.may_test(now, name, is_out)
+        };
+        let find = |due: &String| (0..list.len()).find(|index| names.at(list, *index, |name| **name == **due));
+        let index = feed.to_test().iter().filter(is_allowed).find_map(find)?;
+        notes.add_test(now, names.at(list, index, Name::clone));
+        self.is_urgent = true;
+        Some(index)
     }
 
     /// Counts a call as in flight, unless the table is full.
@@ -306,7 +340,7 @@ impl Table {
 
     pub(super) fn set_link(&mut self, link: Link) {
         self.feed.set_link(link);
-        (self.unsent, self.is_urgent) = (Unsent::default(), true);
+        (self.unsent, self.notes, self.is_urgent) = (Unsent::default(), Notes::default(), true);
     }
 
     pub(super) fn receive(&mut self, weights: Weights) {
@@ -323,7 +357,7 @@ impl Table {
     }
 
     /// Returns what is unsent, and whether more is likely to follow.
-    pub(super) fn take_reports(&mut self, now: Instant, service: &str) -> (Vec<ChoiceReport>, bool) {
+    pub(super) fn take_reports(&mut self, now: Instant, service: &str) -> (Vec<WaitMessage>, bool) {
         if self.feed.link != Link::WithWeights {
             return (Vec::new(), false);
         }
@@ -338,15 +372,17 @@ impl Table {
             self.reported_at = now;
         }
         self.is_watched = now - self.reported_at < CHOICE_INTERVAL || slow_after.is_some() && !self.on_time.is_empty();
-        (reports, self.is_watched)
+        (self.notes.take(service).chain(reports.into_iter().map(WaitMessage::Choice)).collect(), self.is_watched)
     }
 }
 
-/// Without weights, a run of failures makes an instance the last resort until its next trial.
-fn candidate(now: Instant, feed: &WeightFeed, name: &str, own: Option<&Instance>) -> Candidate {
-    let (Guidance { weight, is_failing, .. }, in_flight) = (feed.of(name), own.map_or(0, |own| own.in_flight));
-    if feed.current.is_none() && own.and_then(|own| own.next_trial).is_some_and(|at| now < at) {
-        return Candidate { weight: LAST_RESORT, is_failing: true, in_flight };
+/// An instance that is out is the last resort, except in an ordered list, which makes no tests. Without weights, a run of
+/// failures makes it that until its next trial.
+fn candidate(now: Instant, feed: &WeightFeed, order: Order, name: &str, own: Option<&Instance>) -> Candidate {
+    let (Guidance { weight, is_failing, is_out, .. }, in_flight) = (feed.of(name), own.map_or(0, |own| own.in_flight));
+    let awaits_trial = feed.current.is_none() && own.and_then(|own| own.next_trial).is_some_and(|at| now < at);
+    if awaits_trial || is_out && order == Order::Any {
+        return Candidate { weight: weight.min(LAST_RESORT), is_failing: true, in_flight };
     }
     Candidate { weight, is_failing, in_flight }
 }

@@ -21,6 +21,8 @@ pub(super) struct Guidance {
     pub(super) weight: f64,
     pub(super) is_failing: bool,
     pub(super) is_guarded: bool,
+    /// Whether a balancer that makes tests calls it only for those.
+    pub(super) is_out: bool,
 }
 
 #[derive(Debug, Default)]
@@ -30,6 +32,7 @@ pub(super) struct Snapshot {
     guards_all: bool,
     guards_some: bool,
     instances: HashMap<String, Guidance>,
+    to_test: Vec<String>,
 }
 
 #[derive(Debug, Default)]
@@ -94,10 +97,16 @@ impl WeightFeed {
         let share = |ppm: u32| (f64::from(ppm) / 1e6).min(1.0);
         let next = &mut self.arriving;
         for of in weights.instances.into_iter().take(LISTED_MAX - next.instances.len()) {
-            let is_guarded = of.is_guarded || of.weight_ppm == 0;
-            next.guards_some |= is_guarded;
-            next.instances
-                .insert(of.instance, Guidance { weight: share(of.weight_ppm), is_failing: of.is_failing, is_guarded });
+            if let Some(name) = of.instance.strip_suffix(instances::TEST_SUFFIX) {
+                next.to_test.extend((next.to_test.len() < TESTS_MAX).then(|| name.to_owned()));
+            } else if let Some(name) = of.instance.strip_suffix(instances::OUT_SUFFIX) {
+                next.instances.entry(name.to_owned()).or_insert(HEALTHY).is_out = true;
+            } else {
+                let (weight, is_guarded) = (share(of.weight_ppm), of.is_guarded || of.weight_ppm == 0);
+                next.guards_some |= is_guarded;
+                next.instances
+                    .insert(of.instance, Guidance { weight, is_failing: of.is_failing, is_guarded, ..HEALTHY });
+            }
         }
         if !weights.has_more {
             next.slow_after = (weights.slow_after_us > 0).then(|| Duration::from_micros(weights.slow_after_us));
@@ -109,8 +118,13 @@ impl WeightFeed {
 
     pub(super) fn of(&self, name: &str) -> Guidance {
         let listed = self.current.as_ref().and_then(|current| current.instances.get(name)).copied();
-        let guidance = listed.unwrap_or(Guidance { weight: 1.0, is_failing: false, is_guarded: false });
+        let guidance = listed.unwrap_or(HEALTHY);
         Guidance { is_guarded: guidance.is_guarded || self.guards_all(), ..guidance }
+    }
+
+    /// The instances that the agent asks this process to test.
+    pub(super) fn to_test(&self) -> &[String] {
+        self.current.as_ref().map_or(&[], |current| &current.to_test)
     }
 
     pub(super) fn spread(&self) -> f64 {
@@ -127,6 +141,8 @@ impl WeightFeed {
     }
 }
 
+const HEALTHY: Guidance = Guidance { weight: 1.0, is_failing: false, is_guarded: false, is_out: false };
+
 const RESTATED_AFTER: Duration = Duration::from_secs(5);
 
 /// The agent pushes changes for a minute after an offer.
@@ -136,3 +152,4 @@ const VALID_FOR: Duration = Duration::from_secs(50);
 const PAUSE: Duration = Duration::from_secs(1);
 
 const LISTED_MAX: usize = 100_000;
+const TESTS_MAX: usize = 256;

@@ -37,6 +37,18 @@ pub struct SecondAttempt {
     pub has_saved: bool,
 }
 
+/// The answer to a lookup of a host name, in the address family that is in use.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Lookup {
+    pub service: String,
+    /// The host name and port.
+    pub name: String,
+    /// Whether it only adds to the preceding one, which had [`ADDRESSES_PER_LOOKUP`] addresses.
+    pub is_continued: bool,
+    /// As the names of instances.
+    pub addresses: Vec<String>,
+}
+
 /// Replaces the client's copy, together with the preceding frames that had `has_more`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Weights {
@@ -54,6 +66,9 @@ pub struct Weights {
     /// further entry, whose name has [`TEST_SUFFIX`].
     #[serde(skip)]
     pub to_test: Vec<String>,
+    /// The instances that a balancer which makes tests calls only for those. They are encoded likewise, with [`OUT_SUFFIX`].
+    #[serde(skip)]
+    pub out: Vec<String>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -72,8 +87,10 @@ pub struct InstanceWeight {
 /// # Errors
 /// If a name is too long.
 pub fn encode(mut weights: Weights, buffer: &mut BytesMut) -> Result<(), WireError> {
-    weights.instances.extend(weights.to_test.drain(..).map(|name| InstanceWeight {
-        instance: name + TEST_SUFFIX,
+    let tests = weights.to_test.drain(..).map(|name| name + TEST_SUFFIX);
+    let marked = tests.chain(weights.out.drain(..).map(|name| name + OUT_SUFFIX));
+    weights.instances.extend(marked.map(|instance| InstanceWeight {
+        instance,
         weight_ppm: 1_000_000,
         is_failing: false,
         is_guarded: false,
@@ -91,12 +108,19 @@ pub fn encode(mut weights: Weights, buffer: &mut BytesMut) -> Result<(), WireErr
 
 /// No instance has such a name, so a client that does not test ignores the entry.
 pub const TEST_SUFFIX: &str = "\u{1f}test";
+pub const OUT_SUFFIX: &str = "\u{1f}out";
 
 /// The protocol version that added these frames.
 pub const SINCE: u16 = 20;
 
 /// The protocol version that added [`SecondAttempt`].
 pub const SECOND_ATTEMPTS_SINCE: u16 = 21;
+
+/// The protocol version that added [`Lookup`], and the note that a test begins.
+pub const LOOKUPS_SINCE: u16 = 22;
+
+/// So many of the longest addresses fit in a line.
+pub const ADDRESSES_PER_LOOKUP: usize = 64;
 
 /// So many fit with the longest names.
 const INSTANCES_PER_FRAME: usize = 256;

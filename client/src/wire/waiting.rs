@@ -6,7 +6,7 @@ use bytes::BytesMut;
 use serde::{Deserialize, Serialize};
 use tokio_util::codec::Encoder;
 
-use super::instances::{ChoiceReport, SecondAttempt};
+use super::instances::{ChoiceReport, Lookup, SecondAttempt};
 use super::{CALLS_MARKER, Codec, LENGTH_LEN, RequestFrame, WireError};
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -29,6 +29,10 @@ pub enum WaitMessage {
     Serves { service: String },
     /// It gets no reply.
     SecondAttempt(SecondAttempt),
+    /// It gets no reply.
+    Lookup(Lookup),
+    /// This process begins a test of an instance. It gets no reply.
+    Testing { service: String, instance: String },
 }
 
 /// One queue of a client.

@@ -5,8 +5,13 @@
 //!   ordered list, it loses at most as many as its twin, plus 10 in 1,000: leaving the first entry must not do harm.
 //! - T7: while the others have room, dead instances get only a trickle. That is a tenth of the calls that the twin would
 //!   send them, plus 12 calls a minute from each host to each. It applies once that state has lasted for 10 s.
+//! - T8: unless the list is ordered, such an instance gets only single calls from 20 s after its first lost one. That is
+//!   six, one more from each host, and two a minute.
+//! - T9: such an instance gets a call within 30 s of its repair, or within 90 s after a fault of a minute or more.
 //!
 //! **Invariant:** the bounds here are what a user may expect. None derives from a constant of the agent.
+
+use std::time::Duration;
 
 use super::InvariantOutcome;
 use super::judgement::{Judgement, check};
@@ -19,6 +24,26 @@ pub struct ChoiceFigures {
     pub is_ordered: bool,
     /// One for each service that had dead instances beside others with room.
     pub trickles: Vec<Trickle>,
+    pub broken: Vec<BrokenInstance>,
+    pub repairs: Vec<Repair>,
+}
+
+/// The calls to one dead instance, once its callers have had time to give it up.
+#[derive(Clone, Debug, PartialEq)]
+pub struct BrokenInstance {
+    pub name: String,
+    pub calls: u64,
+    pub lasted: Duration,
+    pub hosts: usize,
+}
+
+/// The end of a fault that has cost calls.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Repair {
+    pub name: String,
+    pub fault: Duration,
+    /// Until the instance's next call, or until the end of the run.
+    pub waited: Duration,
 }
 
 /// The calls to a service while some of its instances were dead, and the others had room.
@@ -34,7 +59,7 @@ pub struct Trickle {
 
 impl ChoiceFigures {
     /// Returns the verdicts on this run.
-    pub fn compare(&self, totals: TwinTotals) -> [InvariantOutcome; 2] {
+    pub fn compare(&self, totals: TwinTotals) -> [InvariantOutcome; 4] {
         [
             check("T6", "choosing loses hardly more requests than not choosing", self.losses(totals)),
             check(
@@ -42,6 +67,12 @@ impl ChoiceFigures {
                 "dead instances get only a trickle while others have room",
                 self.trickles.iter().map(Trickle::judge),
             ),
+            check(
+                "T8",
+                "an instance that stays dead gets only single calls",
+                self.broken.iter().map(BrokenInstance::judge),
+            ),
+            check("T9", "a repaired instance gets calls again", self.repairs.iter().map(Repair::judge)),
         ]
     }
 
@@ -70,8 +101,39 @@ impl Trickle {
     }
 }
 
-/// The seconds that callers have to notice a dead instance.
+impl BrokenInstance {
+    fn judge(&self) -> Judgement {
+        let Self { name, calls, lasted, hosts } = self;
+        let most = SINGLE_CALLS + *hosts as u64 + lasted.as_secs() / SECONDS_PER_CALL;
+        if *calls <= most {
+            return Ok(());
+        }
+        Err(format!("{name} got {calls} calls in {} s; the bound is {most}", lasted.as_secs()))
+    }
+}
+
+impl Repair {
+    fn judge(&self) -> Judgement {
+        let Self { name, fault, waited } = self;
+        if *waited <= repair_time(*fault) {
+            return Ok(());
+        }
+        Err(format!("{name} got no call for {} s after a fault of {} s", waited.as_secs(), fault.as_secs()))
+    }
+}
+
+/// Returns how long callers may need to notice the end of an instance's fault.
+pub fn repair_time(fault: Duration) -> Duration {
+    Duration::from_secs(if fault < Duration::from_secs(60) { 30 } else { 90 })
+}
+
+/// The seconds that callers have to notice a dead instance, and to give it up.
 pub const NOTICE_S: usize = 10;
+pub const GIVE_UP_S: usize = 20;
+
+/// The calls after that, and the time for each further one.
+const SINGLE_CALLS: u64 = 6;
+const SECONDS_PER_CALL: u64 = 30;
 
 /// The most losses, as a multiple of those of a random choice, and beyond that as a share of all requests.
 const LOSS_FACTOR: f64 = 1.2;
@@ -93,7 +155,7 @@ mod tests {
     #[test]
     fn only_an_unordered_list_may_lose_a_fifth_more_than_its_twin() {
         for (is_ordered, twin, most) in [(false, 0, 10), (false, 500, 610), (true, 0, 10), (true, 500, 510)] {
-            let figures = ChoiceFigures { is_ordered, trickles: Vec::new() };
+            let figures = ChoiceFigures { is_ordered, ..ChoiceFigures::default() };
             let held = [most, most + 1].map(|own| figures.compare(losing(own, twin))[0].held);
             assert_eq!(held, [true, false], "{is_ordered} {twin}");
         }
@@ -101,7 +163,8 @@ mod tests {
 
     #[test]
     fn a_trickle_grows_with_the_calls_and_with_the_time() {
-        let verdict = |trickles| ChoiceFigures { is_ordered: false, trickles }.compare(losing(0, 0))[1].verdict();
+        let verdict =
+            |trickles| ChoiceFigures { trickles, ..ChoiceFigures::default() }.compare(losing(0, 0))[1].verdict();
         let trickle = |to_dead| vec![Trickle { all: 900, to_dead, blind: 300.0, pair_seconds: 60.0 }];
         assert_eq!([vec![], trickle(42), trickle(43)].map(verdict), ["not applicable", "held", "broken"]);
     }

@@ -1,5 +1,6 @@
 //! Where a call goes after a rejection or a failure, and how long it waits first.
 
+use std::ops::Range;
 use std::time::Duration;
 
 use breaker_client::instances::Order;
@@ -18,6 +19,23 @@ pub struct Routing {
     /// The services to try next, in order, each as its instances.
     pub failover: Vec<Vec<String>>,
     pub backoff: Option<Backoff>,
+    /// Set if the choice is that of an HTTP adapter with `balance`.
+    pub connections: Option<Connections>,
+    /// The numbers of its processes on each host. Without any, it shares the host's first client with other callers.
+    pub processes: Range<usize>,
+    /// Faults can single it out by this name.
+    pub caller: Option<String>,
+}
+
+/// How a process connects to the instances.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Connections {
+    /// Whether the instances keep a connection open after a call.
+    pub are_kept: bool,
+    /// Whether it makes one call at a time.
+    pub is_serial: bool,
+    /// The most addresses that a lookup returns. It draws them anew each time.
+    pub addresses: usize,
 }
 
 /// A random wait before each retry, up to a limit that doubles.

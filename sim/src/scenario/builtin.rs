@@ -4,7 +4,7 @@
 //! demand, so that all of them work with 10 to 100 hosts.
 
 use super::swarm::{self, Draw};
-use super::{month, replicas, systems};
+use super::{month, pods, replicas, systems};
 
 /// A scenario that comes with the program.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -24,6 +24,8 @@ enum Content {
     Systems,
     /// It draws a service with instances.
     Replicas,
+    /// It draws processes that keep connections to instances.
+    Pods,
 }
 
 impl BuiltIn {
@@ -40,12 +42,13 @@ impl BuiltIn {
             Content::Month => month::text(draw.seed),
             Content::Systems => systems::text(draw),
             Content::Replicas => replicas::text(draw),
+            Content::Pods => pods::text(draw),
         }
     }
 
     /// Returns whether the scenario is generated from the seed.
     pub fn is_drawn(&self) -> bool {
-        matches!(self.content, Content::Swarm | Content::Month | Content::Systems | Content::Replicas)
+        !matches!(self.content, Content::File(_))
     }
 
     /// What it shows, in a line.
@@ -56,6 +59,7 @@ impl BuiltIn {
             Content::Month => month::ABOUT,
             Content::Systems => systems::ABOUT,
             Content::Replicas => replicas::ABOUT,
+            Content::Pods => pods::ABOUT,
         }
     }
 }
@@ -75,6 +79,7 @@ macro_rules! files {
             BuiltIn { name: "month", content: Content::Month },
             BuiltIn { name: "systems", content: Content::Systems },
             BuiltIn { name: "replicas", content: Content::Replicas },
+            BuiltIn { name: "pods", content: Content::Pods },
         ]
     };
 }
@@ -96,7 +101,7 @@ pub const BUILT_IN: &[BuiltIn] = files! {
     "instance-errors" "instance-slow" "instance-dead" "instance-all-bad" "instance-bad-link" "instance-partition"
     "instance-liar" "instance-most-hang" "instance-distant-backup" "instance-full-hang" "instance-long-hang"
     "instance-growing-slowdown" "instance-brief-queue" "instance-full-slow" "instance-most-dead" "instance-full-trip"
-    "repeat-stalls" "repeat-overload";
+    "repeat-stalls" "repeat-overload" "failing-bursts";
     "outage" "hang" "blip" "brownout" "cold" "mild-overload" "errors-35"
     "errors-60" "hang-30" "quota" "slower-after" "cache-hits" "long-calls"
     "one-host-glitch" "one-caller-blip" "lone-blip" "lone-brownout" "busy-errors-40"

@@ -10,6 +10,7 @@
 mod arrivals;
 pub(super) mod batches;
 mod choice;
+mod connections;
 mod earned_retries;
 mod guard;
 mod pool;
@@ -47,6 +48,7 @@ use super::roster::PathId;
 use super::service::{ANSWER_BYTES, Answer, Verdict, asked, question};
 use arrivals::Arrivals;
 use batches::Batches;
+pub(super) use connections::ConnectionPools;
 use pool::{Job, WorkerPool};
 use reserves::Reserves;
 
@@ -56,6 +58,9 @@ pub(super) struct Applications {
     pub(super) host: usize,
     /// Its way to the agent, if the mode has agents.
     pub(super) client: Option<Client>,
+    /// Those of the callers that have processes of their own, by their numbers.
+    pub(super) processes: BTreeMap<usize, Client>,
+    pub(super) connections: ConnectionPools,
     pub(super) batches: Option<Arc<Batches>>,
     /// The rule of each service, in the modes of rivals.
     pub(super) rivals: Mutex<BTreeMap<PathId, Rival>>,
@@ -247,7 +252,7 @@ impl Applications {
         };
         let mut is_accepted = false;
         let response = async {
-            let came = self.exchange(to, id, answer, rng).await;
+            let came = self.exchange(request.callers, to, id, answer, rng).await;
             is_accepted = matches!(came, Ok(CallResult::Well));
             if is_accepted && request.wait == Wait::QuietStream { pending().await } else { came }
         };
@@ -269,13 +274,15 @@ impl Applications {
     /// Sends a call and waits for its response, which may never come.
     async fn exchange(
         &self,
+        callers: &Callers,
         to: Destination<'_>,
         id: u64,
         answer: oneshot::Receiver<Verdict>,
         rng: &mut StdRng,
     ) -> io::Result<CallResult> {
         let Some(address) = self.services.get(to.name) else { return Ok(CallResult::Failed(REFUSED)) };
-        if let Some((effect, round_trip)) = self.world.intercept(self.host, to.service, rng) {
+        let from = (self.host, callers.routing.caller.as_deref());
+        if let Some((effect, round_trip)) = self.world.intercept(from, to.service, rng) {
             sleep(round_trip).await;
             return Ok(match effect {
                 HostEffect::Errors { mode: Down::Hang, .. } => pending().await,

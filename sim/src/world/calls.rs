@@ -3,6 +3,7 @@
 //! An attempt dropped without an outcome was cancelled, or its application died. It is removed from the calls in flight
 //! and counted nowhere else.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use breaker_agent::core::breaker::state::StateKind;
@@ -72,6 +73,11 @@ impl World {
     /// The streams of calls of a host.
     pub(super) fn lines(&self, host: usize) -> Vec<(PathId, Callers)> {
         self.lock().facts.roster.lines(host).cloned().collect()
+    }
+
+    /// Returns the numbers of the processes that a host's callers have to themselves.
+    pub fn processes(&self, host: usize) -> BTreeSet<usize> {
+        self.lock().facts.roster.lines(host).flat_map(|(_, line)| line.routing.processes.clone()).collect()
     }
 
     pub(crate) fn demand(&self, host: usize, service: PathId) -> Demand {

@@ -30,7 +30,7 @@ impl Odds {
         let is_lost =
             condition.down.is_some() || facts.truth.blocks_calls(host, roster.name(service), Window::moment(at));
         let succeeds_then = if is_lost { 0.0 } else { (1.0 - condition.errors) * (1.0 - condition.hangs) * in_time };
-        let passes = facts.truth.host_effects(host, roster.name(service), at).map(|(_, effect)| match effect {
+        let passes = facts.truth.host_effects((host, None), roster.name(service), at).map(|(_, effect)| match effect {
             HostEffect::Errors { rate, .. } => 1.0 - rate,
             HostEffect::Quota { to, .. } => (to / roster.call_rate(host, service)).min(1.0),
         });

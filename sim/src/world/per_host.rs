@@ -14,12 +14,17 @@ use crate::plan::HostEffect;
 
 impl World {
     /// Returns the effect that stops a call, if any does, and the time until the caller could learn of it.
-    pub(super) fn intercept(&self, host: usize, service: PathId, rng: &mut StdRng) -> Option<(HostEffect, Duration)> {
+    pub(super) fn intercept(
+        &self,
+        from @ (host, _): (usize, Option<&str>),
+        service: PathId,
+        rng: &mut StdRng,
+    ) -> Option<(HostEffect, Duration)> {
         let at = self.now();
         let state = &mut *self.lock();
         let (truth, name) = (&state.facts.truth, state.facts.roster.name(service));
         let mut effects =
-            truth.host_effects(host, name, at).filter(|_| !truth.blocks_calls(host, name, Window::moment(at)));
+            truth.host_effects(from, name, at).filter(|_| !truth.blocks_calls(host, name, Window::moment(at)));
         let (fault, effect) = effects.find(|(fault, effect)| match *effect {
             HostEffect::Errors { rate, .. } => rng.random_bool(rate),
             HostEffect::Quota { to, .. } => state.quotas.entry((*fault, host)).or_default().throttles(at, to),

@@ -189,6 +189,19 @@ impl Roster {
         self.find(self.at(instance).lines.iter().find(|line| line.routing.choice.is_some())?.named_service())
     }
 
+    /// Returns whether a service's callers have connections to its instances, or choose in processes of their own.
+    pub(crate) fn has_processes(&self, path: PathId) -> bool {
+        let is_own = |line: &&Callers| line.named_service() == self.name(path);
+        let mut lines = self.at(path).lines.iter().filter(is_own);
+        lines.any(|line| line.routing.connections.is_some() || !line.routing.processes.is_empty())
+    }
+
+    /// Returns whether a lookup can lack some of a service's listed instances.
+    pub(crate) fn has_partial_lookups(&self, path: PathId) -> bool {
+        let mut connections = self.at(path).lines.iter().filter_map(|line| line.routing.connections);
+        connections.any(|how| how.addresses < self.covers(path).len())
+    }
+
     /// Returns whether a library takes a path's instances in order.
     pub(crate) fn is_ordered(&self, path: PathId) -> bool {
         self.at(path).lines.iter().any(|line| line.routing.choice == Some(Order::Preference))

@@ -1,6 +1,6 @@
 //! Counts the calls to dead instances while their siblings have room, for [T7](crate::outcome::choice).
 //!
-//! An instance is *dead* if it fails all calls or answers none. It is *sound* if it has its full capacity, and no fault
+//! An instance is *dead* if it fails all calls or answers none. It is *sound* if it is listed, and has its full capacity and no fault
 //! but a delay of up to half the timeout. There is *room* if the smallest sound instance can easily carry an equal part
 //! of the demand among those, or all of it in an ordered list.
 
@@ -38,33 +38,38 @@ impl Facts {
     }
 
     /// Returns the dead instances, or none if the others have no room.
-    fn dead_beside_room(&self, list: PathId, at: Duration) -> Vec<PathId> {
+    pub(super) fn dead_beside_room(&self, list: PathId, at: Duration) -> Vec<PathId> {
         let instances = self.roster.covers(list).iter().copied();
         let sound: Vec<f64> = instances.clone().filter_map(|instance| self.sound_capacity(instance, at)).collect();
         let sharing = if self.roster.is_ordered(list) { 1.0 } else { sound.len() as f64 };
         let demand = self.roster.demand(list) * self.roster.demand_range.1;
         let has_room = sound.into_iter().reduce(f64::min).is_some_and(|least| demand <= EASY_LOAD * least * sharing);
+        instances.filter(|instance| has_room && self.is_dead(*instance, at)).collect()
+    }
+
+    pub(super) fn is_dead(&self, instance: PathId, at: Duration) -> bool {
         let kills = |what: &FaultKind| {
             matches!(what, FaultKind::ServiceDown { .. } | FaultKind::ServiceErrors { rate: 1.0, .. })
         };
         // Its 404 may precede the failure, and callers do not count that.
         let answers = |what: &FaultKind| matches!(what, FaultKind::NotFound { .. });
-        let is_dead = |of: &PathId| self.faults_of(*of, at).any(kills) && !self.faults_of(*of, at).any(answers);
-        instances.filter(|instance| has_room && is_dead(instance)).collect()
+        self.faults_of(instance, at).any(kills) && !self.faults_of(instance, at).any(answers)
     }
 
     /// Returns `None` for an instance that is not sound.
-    fn sound_capacity(&self, instance: PathId, at: Duration) -> Option<f64> {
+    pub(super) fn sound_capacity(&self, instance: PathId, at: Duration) -> Option<f64> {
         let delay = |what: &FaultKind| if let FaultKind::ServiceSlow { by, .. } = what { Some(*by) } else { None };
         let delay: Duration = self.faults_of(instance, at).map(delay).sum::<Option<_>>()?;
         let capacity = self.ledger.bins(instance).get(bin_of(at))?.capacity;
         let is_warm = capacity >= self.roster.service(instance)?.capacity;
-        (is_warm && delay <= self.roster.timeout(instance) / 2).then_some(capacity)
+        (is_warm && self.is_listed(instance, at) && delay <= self.roster.timeout(instance) / 2).then_some(capacity)
     }
 
     fn faults_of(&self, instance: PathId, at: Duration) -> impl Iterator<Item = &FaultKind> {
         let name = self.roster.name(instance);
-        self.truth.in_force(Window::moment(at)).filter(move |what| what.service() == Some(name))
+        self.truth.in_force(Window::moment(at)).filter(move |what| {
+            what.service() == Some(name) && !matches!(what, FaultKind::PerHost { caller: Some(_), .. })
+        })
     }
 }
 

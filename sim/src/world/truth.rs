@@ -136,16 +136,17 @@ impl Truth {
         self.faults.iter().filter(move |span| span.overlaps(window)).map(|span| &span.fault.what)
     }
 
-    /// Returns what a service does to the calls of one host, with the index of each fault.
+    /// Returns what a service does to the calls of one caller on a host, with the index of each fault.
     pub(crate) fn host_effects(
         &self,
-        host: usize,
+        (host, caller): (usize, Option<&str>),
         name: &str,
         at: Duration,
     ) -> impl Iterator<Item = (usize, HostEffect)> {
         self.faults.iter().enumerate().filter_map(move |(index, span)| {
-            let FaultKind::PerHost { service, hosts, effect } = &span.fault.what else { return None };
-            (span.overlaps(Window::moment(at)) && service == name && hosts.contains(&host)).then_some((index, *effect))
+            let FaultKind::PerHost { service, hosts, caller: victim, effect } = &span.fault.what else { return None };
+            let is_struck = hosts.contains(&host) && victim.as_deref().is_none_or(|victim| Some(victim) == caller);
+            (span.overlaps(Window::moment(at)) && service == name && is_struck).then_some((index, *effect))
         })
     }
 

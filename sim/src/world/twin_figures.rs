@@ -47,6 +47,8 @@ impl Facts {
         ChoiceFigures {
             is_ordered: lists.iter().all(|list| self.roster.is_ordered(*list)),
             trickles: lists.iter().filter_map(|list| self.trickle(*list)).collect(),
+            broken: lists.iter().flat_map(|list| self.broken_instances(*list)).collect(),
+            repairs: lists.iter().flat_map(|list| self.repairs(*list)).collect(),
         }
     }
 

@@ -9,6 +9,7 @@
 mod course;
 pub(super) mod experience;
 mod incidents;
+mod names;
 mod rows;
 mod score;
 
@@ -26,6 +27,7 @@ use crate::fabric::node_name;
 use course::Course;
 use experience::Experience;
 use incidents::ShownIncident;
+use names::NameLog;
 use rows::{Row, RowCheck};
 use score::Score;
 
@@ -33,6 +35,7 @@ use score::Score;
 #[derive(Default)]
 pub(super) struct ViewLog {
     pub(super) experience: Experience,
+    pub(super) names: NameLog,
     /// By the hosts of the cluster. A fleet has several.
     clusters: BTreeMap<Vec<usize>, ClusterViews>,
 }
@@ -73,6 +76,10 @@ impl World {
                 .iter()
                 .filter_map(|row| Some((roster.find(&row.service)?, Row::of(row, &state.facts, window.to)))),
         );
+        if context.side.is_none() {
+            let named = view.services.iter().flat_map(|row| &row.reduced_instances);
+            state.views.names.add_view(window.to, named.filter_map(|of| roster.find(&of.name())).collect());
+        }
         state.views.clusters.entry(cluster_of(&state.facts, host)).or_default().services.push((context, rows));
     }
 

@@ -20,7 +20,9 @@ pub struct ChoiceGuidance {
     pub spread: f64,
     /// Those that differ from [`InstanceGuidance::default`].
     pub instances: BTreeMap<Instance, InstanceGuidance>,
-    /// Those that no call has reached since their failures. A balancer that keeps its connections should send one.
+    /// Those that a balancer which makes tests should call only for a test. Other balancers follow their weights.
+    pub out: Vec<Instance>,
+    /// Those that no call has reached since their failures. One process should send one.
     pub to_test: Vec<Instance>,
 }
 
@@ -73,16 +75,27 @@ impl Instances {
                 guidance.instances.entry(name.into()).or_default().follow(now, endpoint);
             }
         }
-        // A test must not fail a probe or a ramp, and a lower weight either has a trickle or shows recent calls.
+        // A test must not fail a probe or a ramp, and no instance is out without tests. A lower weight of any other instance
+        // either has a trickle or shows recent calls.
         let is_calm = services
             .view(service.as_str())
             .is_some_and(|of| of.state() == StateKind::Closed && of.backlog_reason().is_none());
         if let Some(siblings) =
             self.of(service.as_str()).filter(|_| is_calm && is_weighted(service, services, policies))
         {
-            let due = siblings.outliers.runs.due_for_test(now, self.stagger);
-            let has_full_weight = |name: &&Instance| guidance.instances.get(*name).is_none_or(|of| of.weight >= 1.0);
-            guidance.to_test = due.filter(has_full_weight).take(LISTED_MAX).cloned().collect();
+            let health = &siblings.outliers.health;
+            if guidance.spread == 0.0 && !health.do_siblings_fail(now) {
+                // An instance's own breaker decides instead, unless that is closed.
+                let is_closed = |name: &&Instance| {
+                    services.view(&format!("{service}/{name}")).is_none_or(|of| of.state() == StateKind::Closed)
+                };
+                guidance.out = health.out().filter(is_closed).cloned().collect();
+            }
+            let needs_test = |name: &&Instance| {
+                guidance.out.contains(name) || guidance.instances.get(*name).is_none_or(|of| of.weight >= 1.0)
+            };
+            guidance.to_test =
+                health.due_for_test(now, self.stagger).filter(needs_test).take(LISTED_MAX).cloned().collect();
         }
         guidance
     }

@@ -1,8 +1,8 @@
-//! What operators are told of a service's instances: which are outliers, and the size of each fault. No weight depends on it.
+//! The size of each instance's fault, and whether a fault explains a low weight. No weight depends on it.
 //!
 //! A weight must react within a few calls, so a heavy tail of latencies often reduces one by chance. Failures and
 //! silence make an instance an outlier at once, but slow answers only if they are too many for chance, or keep its weight
-//! low. The evidence then fades, but the instance stays an outlier until it answers (`runs`).
+//! low. Either needs a bad call that some host has blamed on the instance (`blame`). `health` keeps the result.
 //!
 //! Instances may differ by design, in their machine or their distance. So an instance that has always been a few times
 //! slower than its siblings is no outlier for that, although it gets fewer calls.
@@ -10,11 +10,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use super::blame::Process;
 use super::evidence::{Counts, Evidence, Instance};
+use super::health::{Health, UNCALLED_AFTER};
 use super::load::percentile;
 use super::recent::{Recent, surprise};
-use super::record::{Observation, SILENCE_MAX};
-use super::runs::{Runs, UNCALLED_AFTER};
+use super::record::{HUNG_AFTER, Observation};
+use super::run::Run;
 use super::weight::Weight;
 use crate::name::HostId;
 use crate::time::MonoTime;
@@ -31,18 +33,7 @@ pub struct Outliers {
     typical: Duration,
     /// Each with the time of its arrival.
     peers: BTreeMap<HostId, (MonoTime, Faults)>,
-    /// The instances whose weight has been low, and has not fully returned.
-    suspects: BTreeMap<Instance, Suspect>,
-    pub runs: Runs,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq)]
-struct Suspect {
-    since: MonoTime,
-    is_outlier: bool,
-    is_low: bool,
-    /// When several bad calls last kept it low.
-    sick_at: Option<MonoTime>,
+    pub health: Health,
 }
 
 /// This host's recent calls to an instance. If it has a fault, `counts` and `latency` cover only that.
@@ -55,11 +46,11 @@ pub struct Usage {
 
 impl Outliers {
     pub fn contains(&self, instance: &str) -> bool {
-        self.has_outlying_weight(instance) || self.runs.named(instance).is_some()
+        self.health.is_named(instance)
     }
 
     pub fn names(&self) -> BTreeSet<&Instance> {
-        self.suspects.iter().filter(|(_, of)| of.is_outlier).map(|(name, _)| name).chain(self.runs.names()).collect()
+        self.health.names().collect()
     }
 
     /// This host's calls to an instance, and to all of them. These numbers do not fade.
@@ -71,7 +62,8 @@ impl Outliers {
         let Some(recent) = self.own.get(instance) else { return Usage::default() };
         let (calls, usual, is_outlier) = (recent.calls(now), usual(weight), self.contains(instance));
         let fault = recent.fault(now, usual).filter(|of| is_outlier || surprise(of.sample(), usual) > BEYOND_CHANCE);
-        match (fault, self.runs.lasting(now, instance).filter(|run| run.calls().failed > 0.0)) {
+        let is_lasting = |run: &&Run| now.since(run.began) >= HUNG_AFTER && run.calls().failed > 0.0;
+        match (fault, self.health.run(instance).filter(is_lasting)) {
             (Some(fault), _) => Usage { calls, counts: fault.sample(), latency: fault.mean_latency() },
             (None, Some(run)) => Usage { calls, counts: run.calls(), latency: None },
             (None, None) if is_outlier => Usage { calls, ..Usage::default() },
@@ -81,7 +73,7 @@ impl Outliers {
 
     /// The calls since an instance's fault began, of the hosts that have decided its weight. Peers of 0.2.2 report none.
     pub fn fault(&self, now: MonoTime, instance: &str, weight: &Weight) -> Option<Counts> {
-        if let Some(run) = self.runs.named(instance).filter(|run| run.is_confirmed && run.calls().bad() > 0.0) {
+        if let Some(run) = self.health.naming_run(instance).filter(|run| run.is_confirmed && run.calls().bad() > 0.0) {
             return Some(run.calls());
         }
         let own = self.own_fault(now, instance, Some(weight));
@@ -90,10 +82,10 @@ impl Outliers {
         Some(peers.chain(own).sum::<Counts>()).filter(|all| all.calls() > 0.0)
     }
 
-    /// The faults that accompany this host's evidence.
+    /// The faults that accompany this host's evidence, without those that its own processes explain.
     pub fn faults(&self, now: MonoTime, evidence: &Evidence, weights: &BTreeMap<Instance, Weight>) -> Faults {
         let of = |name: &Instance| Some((Instance::clone(name), self.own_fault(now, name, weights.get(name))?));
-        evidence.listed.keys().filter_map(of).collect()
+        evidence.listed.keys().filter_map(of).filter(|(name, _)| self.health.may_be_blamed(now, name)).collect()
     }
 
     /// Replaces a peer's faults.
@@ -112,12 +104,18 @@ impl Outliers {
         }
     }
 
-    /// `counts` omits the calls that were overdue before.
-    pub(super) fn record(&mut self, now: MonoTime, name: &Instance, seen: Observation, calls: u32, counts: Counts) {
+    /// See [`Health::record`].
+    pub(super) fn record(
+        &mut self,
+        now: MonoTime,
+        process: Process,
+        call @ (name, seen, calls): (&Instance, Observation, u32),
+        counts: Counts,
+    ) -> bool {
         let took = if let Observation::Answered { took, .. } = seen { took } else { None };
         let is_usual = took.is_some_and(|took| self.is_slow_by_design(name, took));
-        let is_slow =
-            self.suspects.get(name).is_some_and(|of| of.is_low) || self.runs.of(name).is_some_and(|of| of.is_slow);
+        let is_slow = self.health.low_weight(name).is_some_and(|of| of.is_low)
+            || self.health.run(name).is_some_and(|of| of.is_slow);
         let answers = f64::from(calls) * if self.contains(name) { OUTLIER_ANSWER } else { 1.0 };
         let (recent, new_calls) = (self.own.entry(Instance::clone(name)).or_default(), counts.calls() as u32);
         recent.count(now, new_calls);
@@ -125,16 +123,20 @@ impl Outliers {
         if let Some(took) = took {
             recent.learn(took, answers);
         }
-        self.runs.record(now, name, seen, calls, counts, is_slow && !is_usual);
         self.total = self.total.saturating_add(new_calls.into());
+        self.health.record(now, process, call, counts, is_slow && !is_usual)
+    }
+
+    pub(super) fn forget(&mut self, instance: &str) {
+        self.own.remove(instance);
+        self.health.forget(instance);
     }
 
     /// Takes the weights as the evidence has them, before load raises any.
     pub(super) fn review(&mut self, now: MonoTime, own: &Evidence, weights: &BTreeMap<Instance, Weight>) {
         self.own.retain(|_, of| now.since(of.called_at) < UNCALLED_AFTER);
         self.peers.retain(|_, (at, _)| now.since(*at) < UNCALLED_AFTER);
-        self.suspects.retain(|name, _| weights.contains_key(name));
-        self.runs.review(now);
+        self.health.review(now, |name| weights.contains_key(name));
         self.typical =
             percentile(self.own.values().filter_map(Recent::usual_latency).collect(), 50).unwrap_or_default();
         for (name, weight) in weights {
@@ -144,30 +146,26 @@ impl Outliers {
             // Only its own answers tell a host whether slow calls are usual. Until then, a peer's run names the instance.
             let may_be_usual = latency.is_none_or(|took| self.is_slow_by_design(name, took));
             if may_be_usual && !is_silent && weight.at_any_speed().weight >= LOW {
-                self.suspects.remove(name);
+                self.health.accept_weight(name);
                 continue;
             }
-            let is_low = weight.weight < LOW;
-            if is_low && !self.has_outlying_weight(name) {
-                let since = self.suspects.get(name).map_or(now, |of| of.since);
-                let is_outlier = is_silent || self.is_confirmed(now, name, weight, now.since(since));
-                self.suspects.insert(Instance::clone(name), Suspect { since, is_outlier, is_low, sick_at: None });
-            }
-            let Some(suspect) = self.suspects.get_mut(name) else { continue };
-            suspect.is_low = is_low;
-            // One call that hangs reduces a weight too.
-            let has_several = weight.calls.failed > 1.0 || weight.calls.bad() > SILENCE_MAX;
-            if suspect.is_outlier && is_low && has_several {
-                suspect.sick_at = Some(now);
-            }
-            if let Some(at) = suspect.sick_at {
-                self.runs.name(now, name, at);
-            }
+            let (is_low, before) = (weight.weight < LOW, self.health.low_weight(name));
+            let suspected_for = before.map_or(Duration::ZERO, |of| now.since(of.since));
+            let is_fault = is_low
+                && before.is_none_or(|of| !of.is_fault)
+                && self.is_blamed(now, name, suspected_for)
+                && (is_silent || self.is_confirmed(now, name, weight, suspected_for));
+            self.health.weigh(now, name, weight, is_low, is_fault);
         }
     }
 
-    fn has_outlying_weight(&self, instance: &str) -> bool {
-        self.suspects.get(instance).is_some_and(|of| of.is_outlier)
+    /// A caller that stays on a slow instance, as an ordered list does, never gets the prompt answer that would blame it.
+    fn is_blamed(&self, now: MonoTime, instance: &str, suspected_for: Duration) -> bool {
+        let stays = self.health.run(instance).is_some_and(|run| run.is_slow && now.since(run.latest) < STAYS_FOR / 2);
+        let by_peer = |(at, faults): &(MonoTime, Faults)| {
+            faults.get(instance).is_some_and(|counts| counts.aged(now.since(*at)).bad() > BLAMED_MIN)
+        };
+        self.health.is_blamed(now, instance) || self.peers.values().any(by_peer) || stays && suspected_for >= STAYS_FOR
     }
 
     /// Whether an instance is usually slower than its siblings, and `took` no longer than such an instance may.
@@ -217,6 +215,12 @@ const CONFIRMING: f64 = 7.0;
 
 /// Until a weight is reduced, peers report only after bad calls.
 const PEERS_REPORT_IN: Duration = Duration::from_secs(2);
+
+/// A caller with connections leaves a slow instance sooner.
+const STAYS_FOR: Duration = Duration::from_secs(10);
+
+/// The first call of a peer's fault, after one half-life.
+const BLAMED_MIN: f64 = 0.125;
 
 /// Two half-lives of the evidence.
 const CHANCE_FADES_IN: Duration = Duration::from_secs(20);

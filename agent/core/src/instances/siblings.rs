@@ -3,12 +3,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use super::blame::{PROXIES, Process};
 use super::delay::do_means_show_queue;
 use super::evidence::{AUDIENCE_MAX, Counts, Evidence, Instance, InstanceEvidence, LISTED_MAX, NEGLIGIBLE};
 use super::load::Load;
+use super::lookups::Answer;
 use super::outliers::Outliers;
 use super::record::{Observation, Record};
 use super::relief::{Relief, Sick};
+use super::run::Run;
 use super::shortage::Shortage;
 use super::weight::{Comparison, Condition, EXCESS_MAX, Weight};
 use crate::backlog::Growth;
@@ -53,13 +56,10 @@ impl Siblings {
 
     /// The weight of an outlier, which is the full one once its evidence has faded.
     pub fn outlier(&self, instance: &str) -> Option<Weight> {
-        let run = self.outliers.runs.named(instance);
+        let run = self.outliers.health.naming_run(instance);
         let is_unanswered = run.is_some_and(|run| run.is_confirmed && !run.is_slow);
-        let weight =
-            self.weights.get(instance).copied().filter(|_| self.outliers.contains(instance)).or_else(|| {
-                let (calls, siblings) = (run?.calls(), self.own.total(|name| !self.outliers.contains(name)));
-                Some(Weight { weight: 1.0, is_failing: false, calls, siblings, hosts: run?.hosts() })
-            })?;
+        let weight = self.weights.get(instance).copied().filter(|_| self.outliers.contains(instance));
+        let weight = weight.or_else(|| Some(self.faded_weight(run?)))?;
         Some(Weight { is_failing: weight.is_failing || is_unanswered, ..weight })
     }
 
@@ -169,8 +169,29 @@ impl Siblings {
         }
     }
 
-    /// Records identical calls of this host.
+    /// Records a library's DNS answer.
+    pub fn record_lookup(&mut self, now: MonoTime, answer: Answer<'_>) {
+        if let Some(only) = answer.only_address() {
+            self.records.remove(only);
+            self.own.listed.remove(only);
+            self.outliers.forget(only);
+        }
+        self.outliers.health.record_lookup(now, answer, |name| self.records.contains_key(name));
+    }
+
+    /// Records that a process begins the test that it was asked for.
+    pub fn record_test(&mut self, now: MonoTime, instance: &str) {
+        self.outliers.health.begin_test(now, instance);
+        self.has_news = true;
+    }
+
+    /// Records identical calls of this host's proxies.
     pub fn record(&mut self, now: MonoTime, instance: &str, observation: Observation, calls: u32) {
+        self.record_of(now, PROXIES, instance, observation, calls);
+    }
+
+    /// Records identical calls of one of this host's processes.
+    pub fn record_of(&mut self, now: MonoTime, process: Process, instance: &str, observation: Observation, calls: u32) {
         let name =
             self.records.get_key_value(instance).map_or_else(|| instance.into(), |(name, _)| Instance::clone(name));
         let (none, number) = (Counts::default(), f64::from(calls));
@@ -207,7 +228,7 @@ impl Siblings {
         };
         self.has_news |= counts.bad() > 0.0;
         *self.unshared.entry(Instance::clone(&name)).or_default() |= counts.bad() > 0.0 || *run > 0;
-        self.outliers.record(now, &name, observation, calls, counts);
+        self.has_news |= self.outliers.record(now, process, (&name, observation, calls), counts);
         self.records.entry(name).or_default().add(now, observation, calls);
     }
 
@@ -274,6 +295,7 @@ impl Siblings {
             (self.weights, self.unshared) = Default::default();
         }
         self.outliers.review(now, &self.own, &self.weights);
+        self.keep_out_failing();
         self.load.learn_slow_after(self.slowest_answers());
         // One peer may have a bad link, or lie.
         let do_peers_see_queue = self.peers.values().filter(|peer| peer.has_queue).count() > 1;
@@ -282,6 +304,22 @@ impl Siblings {
         self.apply_floor();
         self.has_news = false;
         self.share(now)
+    }
+
+    /// An instance that is out gets too few calls to renew its evidence, but its capacity is still missing.
+    fn keep_out_failing(&mut self) {
+        let health = &self.outliers.health;
+        let out: Vec<_> =
+            health.out().filter_map(|name| Some((Instance::clone(name), health.naming_run(name)?))).collect();
+        for (name, run) in out {
+            let weight = self.weights.get(&name).copied().unwrap_or_else(|| self.faded_weight(run));
+            self.weights.insert(name, Weight { is_failing: true, ..weight });
+        }
+    }
+
+    fn faded_weight(&self, run: &Run) -> Weight {
+        let siblings = self.own.total(|name| !self.outliers.contains(name));
+        Weight { weight: 1.0, is_failing: false, calls: run.calls(), siblings, hosts: run.hosts() }
     }
 
     fn review_shortage(&mut self, now: MonoTime) {
@@ -410,7 +448,12 @@ impl Siblings {
     fn slowest_answers(&self) -> Vec<Duration> {
         let healthy = self.records.iter().filter(|(name, _)| !self.weights.contains_key(*name)).map(|(_, of)| of);
         let has_successes = healthy.clone().any(Record::has_successes);
-        healthy.filter(|of| of.has_successes() == has_successes).filter_map(Record::slowest).collect()
+        // A caller with one connection must try a sibling before a lasting slowdown can count as normal.
+        let is_only_sample = self.records.values().filter(|of| of.slowest().is_some()).count() == 1
+            && self.outliers.health.lookups.are_reported();
+        let limit = self.load.slow_after().filter(|_| is_only_sample).unwrap_or(Duration::MAX);
+        let slowest = |of: &Record| of.latencies().skip_while(|took| *took > limit).max();
+        healthy.filter(|of| of.has_successes() == has_successes).filter_map(slowest).collect()
     }
 
     /// A bad call is shared at once, unless the siblings explain it and all have their full weight. Other calls matter only

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::ProxyHandler;
 use super::values::{ObservedCalls, ProxyId, ProxyKind, split_instance};
-use crate::instances::{Observation, observation_of};
+use crate::instances::{Observation, PROXIES, observation_of};
 use crate::name::ServiceName;
 use crate::outcome::Outcome;
 use crate::time::MonoTime;
@@ -16,7 +16,7 @@ impl ProxyHandler<'_> {
             && !self.proxies.hashed.contains(&service)
             && self.is_slow(&service, DELAYED_AFTER)
         {
-            self.breakers.instances_mut().record(now, &service, instance, Observation::Overdue, calls);
+            self.breakers.instances_mut().record(now, PROXIES, &service, (instance, Observation::Overdue, calls));
         }
     }
 
@@ -27,7 +27,7 @@ impl ProxyHandler<'_> {
             && !self.proxies.hashed.contains(&service)
             && let Some((seen, calls)) = self.observation(&service, attempts)
         {
-            self.breakers.instances_mut().record(now, &service, instance, seen, calls);
+            self.breakers.instances_mut().record(now, PROXIES, &service, (instance, seen, calls));
             if matches!(seen, Observation::Failed { .. }) {
                 self.breakers.instances_mut().note_failure(service.as_str(), instance, &attempts.call);
             }

@@ -201,7 +201,8 @@ impl<S: Stream> Conversation<S> {
             WaitMessage::Report(report) => self.naming.resolve(&mut report.service),
             WaitMessage::Choice(report) => self.naming.resolve(&mut report.service),
             WaitMessage::SecondAttempt(attempt) => self.naming.resolve(&mut attempt.service),
-            WaitMessage::Serves { service } => self.naming.resolve(service),
+            WaitMessage::Lookup(lookup) => self.naming.resolve(&mut lookup.service),
+            WaitMessage::Serves { service } | WaitMessage::Testing { service, .. } => self.naming.resolve(service),
             WaitMessage::Hold { .. } | WaitMessage::Release { .. } => {}
         }
         Mail::Waiting { connection: self.connection, message }

@@ -55,6 +55,7 @@ pub(super) fn resolve_line(naming: &Naming, request: &mut LineRequest) {
         | LineRequest::Acquire { service, .. }
         | LineRequest::SecondAttempt(SecondAttempt { service, .. })
         | LineRequest::Serves { service }
+        | LineRequest::Testing { service, .. }
         | LineRequest::Watch { service }
         | LineRequest::Claim { service, .. }
         | LineRequest::OwnBreaker { service, .. }
@@ -63,6 +64,7 @@ pub(super) fn resolve_line(naming: &Naming, request: &mut LineRequest) {
         | LineRequest::Used { service, .. } => naming.resolve(service),
         LineRequest::Pool(report) => naming.resolve(&mut report.service),
         LineRequest::Choices(choices) => naming.resolve(&mut choices.service),
+        LineRequest::Lookup(lookup) => naming.resolve(&mut lookup.service),
         LineRequest::Waiting(report) => naming.resolve(&mut report.service),
         LineRequest::Hold(_) | LineRequest::Release(_) | LineRequest::Sync => {}
     }

@@ -10,7 +10,7 @@ use crate::call::permit::Permit;
 use crate::call::service::Service;
 use crate::deadline;
 use crate::error::{AskError, Rejected};
-use crate::instances::{Balancer, ChosenCall, Next, Offer, Progress};
+use crate::instances::{ChosenCall, Next, Offer, Progress};
 use crate::options::AcquireOptions;
 use crate::request::RequestScope;
 use crate::wire::{CallReport, Outcome, Reason, Request, State};
@@ -58,7 +58,7 @@ impl<'s> Admission<'s> {
 
     /// The rare steps are boxed, so that the usual future is small.
     async fn search<S: AsRef<str>>(&self, offer: &Offer<'_, S>) -> Result<Admitted<'s>, Rejected> {
-        let (balancer, mut now) = (self.balancer(), Instant::now());
+        let (balancer, mut now) = (self.service.balancer(), Instant::now());
         let mut search =
             Search { began: now, progress: Progress::default(), permit: None, rejected: None, has_waited: false };
         loop {
@@ -90,7 +90,7 @@ impl<'s> Admission<'s> {
         let query = Request::Query { service: self.service.path().to_owned() };
         let answer = self.wait_for(self.service.client().exchange_patiently(self.service.entry(), query)).await;
         if matches!(answer, Some(Err(AskError::Late(_)))) {
-            self.balancer().update(|table| table.record_late_weights(Instant::now()));
+            self.service.balancer().update(|table| table.record_late_weights(Instant::now()));
         }
     }
 
@@ -173,11 +173,6 @@ impl<'s> Admission<'s> {
 
     fn wait_left(&self, search: &Search<'_>) -> Duration {
         self.service.client().wait().saturating_sub(search.began.elapsed())
-    }
-
-    fn balancer(&self) -> &'s Arc<Balancer> {
-        let (client, entry) = (self.service.client(), self.service.entry());
-        entry.balancer.get_or_init(|| client.balancers().of(entry.path(), client.random().into()))
     }
 
     /// It does not tell the listener.

@@ -15,7 +15,7 @@ use rand::{RngExt, SeedableRng};
 
 use super::hosts::Endpoints;
 use super::scalar::{duration, plain_duration, required, time, word};
-use crate::plan::{Fault, FaultKind};
+use crate::plan::{Callers, Fault, FaultKind};
 
 use self::kinds::{KINDS, Kind, Length};
 
@@ -28,6 +28,7 @@ pub(super) struct Stage<'a> {
     pub(super) endpoints: &'a Endpoints,
     /// The services and applications that get requests from outside.
     pub(super) entries: &'a [String],
+    pub(super) callers: &'a [Callers],
     pub(super) duration: Duration,
     /// Draws lengths that are given as a range.
     pub(super) seed: u64,

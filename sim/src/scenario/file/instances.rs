@@ -17,25 +17,32 @@ pub(super) struct Traits {
     /// It multiplies the capacity, and divides the latency.
     speed: f64,
     distance: Duration,
+    listed: (Duration, Duration),
 }
 
 impl Traits {
     fn read(found: &Found<'_>, findings: &mut Findings) -> Option<Self> {
-        let section = found.section(&["speed", "distance"], findings);
+        let section = found.section(&["speed", "distance", "listed_from", "listed_until"], findings);
         let speed = section.found("speed").map_or(Some(1.0), |found| {
             word(&found, findings, "a percentage from 10% to 1000%", |scalar| {
                 percentage_of(scalar).filter(|speed| (0.1..=10.0).contains(speed))
             })
         });
-        let distance = section.found("distance").map_or(Some(Duration::ZERO), |found| time(&found, findings));
-        Some(Self { speed: speed?, distance: distance? })
+        let [distance, from, until] =
+            [("distance", Duration::ZERO), ("listed_from", Duration::ZERO), ("listed_until", Duration::MAX)]
+                .map(|(key, default)| section.found(key).map_or(Some(default), |found| time(&found, findings)));
+        if from? >= until? {
+            found.complain(findings, "expected listed_from before listed_until");
+            return None;
+        }
+        Some(Self { speed: speed?, distance: distance?, listed: (from?, until?) })
     }
 
     pub(super) fn apply(self, part: Service) -> Service {
         Service {
             capacity: part.capacity * self.speed,
             latency: part.latency.div_f64(self.speed),
-            shape: Shape { distance: self.distance, ..part.shape },
+            shape: Shape { distance: self.distance, listed: self.listed, ..part.shape },
             warmup: part.warmup.map(|warmup| Warmup { from: warmup.from * self.speed, ..warmup }),
             ..part
         }

@@ -1,17 +1,19 @@
 //! Reads the keys that say where a call goes, and expands a call to a service into one for each of its instances.
 
+use std::ops::RangeInclusive;
+
 use breaker_agent::config::yaml::error::Findings;
 use breaker_agent::config::yaml::section::{Found, Section};
 use breaker_agent::config::yaml::tree::quoted;
 use breaker_client::instances::Order;
 
 use super::hosts::{Endpoints, items};
-use super::scalar::{plain_duration, switch, text, unknown, word};
+use super::scalar::{count, plain_duration, switch, text, unknown, word};
 use crate::plan::pattern::Pattern;
-use crate::plan::routing::{Backoff, Routing};
+use crate::plan::routing::{Backoff, Connections, Routing};
 use crate::plan::{Callers, Scenario};
 
-pub(super) const KEYS: [&str; 4] = ["backoff", "choose", "failover", "repeatable"];
+pub(super) const KEYS: [&str; 5] = ["backoff", "balance", "choose", "failover", "repeatable"];
 
 /// `retries` is the caller's, or `None` if that is invalid.
 pub(super) fn read(
@@ -24,8 +26,10 @@ pub(super) fn read(
     let failover = section.found("failover").map_or(Some(Vec::new()), |found| failover(&found, endpoints, findings));
     let choice = section.found("choose").map_or(Some(None), |found| choice(&found, findings));
     let is_repeatable = section.found("repeatable").map_or(Some(false), |found| repeatable(&found, choice?, findings));
+    let connections = section.found("balance").map_or(Some(None), |found| balance(&found, choice?, findings).map(Some));
     Some(Routing {
-        choice: choice?,
+        choice: choice?.or(connections?.map(|_| Order::Any)),
+        connections: connections?,
         is_repeatable: is_repeatable?,
         failover: failover?,
         backoff: backoff?,
@@ -40,6 +44,18 @@ fn choice(found: &Found<'_>, findings: &mut Findings) -> Option<Option<Order>> {
         "off" => Some(None),
         _ => None,
     })
+}
+
+fn balance(found: &Found<'_>, choice: Option<Order>, findings: &mut Findings) -> Option<Connections> {
+    if choice.is_some() {
+        found.complain(findings, "expected either choose or balance, got both");
+        return None;
+    }
+    let section = found.section(&["keep_alive", "serial", "addresses"], findings);
+    let are_kept = section.found("keep_alive").map_or(Some(true), |found| switch(&found, findings));
+    let is_serial = section.found("serial").map_or(Some(false), |found| switch(&found, findings));
+    let addresses = section.found("addresses").map_or(Some(usize::MAX), |found| count(&found, findings, &ADDRESSES));
+    Some(Connections { are_kept: are_kept?, is_serial: is_serial?, addresses: addresses? })
 }
 
 fn repeatable(found: &Found<'_>, choice: Option<Order>, findings: &mut Findings) -> Option<bool> {
@@ -137,3 +153,4 @@ pub(super) fn sizing_demand(scenario: &Scenario, instances: &[String]) -> f64 {
 }
 
 const FAILOVER_MAX: usize = 4;
+const ADDRESSES: RangeInclusive<usize> = 1..=64;

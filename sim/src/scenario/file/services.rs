@@ -215,7 +215,8 @@ pub(super) fn callers(found: &Found<'_>, places: &Endpoints, findings: &mut Find
     let mut callers = Vec::new();
     for (index, node) in nodes.iter().enumerate() {
         let line = found.below(&index.to_string(), node);
-        callers.extend(callers_of(&line, places, findings).unwrap_or_default());
+        let processes = callers.iter().map(|line: &Callers| line.routing.processes.end).max().unwrap_or(0);
+        callers.extend(callers_of(&line, places, processes, findings).unwrap_or_default());
         if callers.len() > CALLERS_MAX {
             found.complain(findings, format!("expected at most {CALLERS_MAX} callers, a service each"));
             return Vec::new();
@@ -224,8 +225,25 @@ pub(super) fn callers(found: &Found<'_>, places: &Endpoints, findings: &mut Find
     callers
 }
 
-fn callers_of(found: &Found<'_>, places: &Endpoints, findings: &mut Findings) -> Option<Vec<Callers>> {
-    let keys = ["service", "rate", "timeout", "declares_timeout", "retries", "hosts", "blocking", "workers"];
+/// `processes` counts those of the preceding callers.
+fn callers_of(
+    found: &Found<'_>,
+    places: &Endpoints,
+    processes: usize,
+    findings: &mut Findings,
+) -> Option<Vec<Callers>> {
+    let keys = [
+        "service",
+        "rate",
+        "timeout",
+        "declares_timeout",
+        "retries",
+        "hosts",
+        "blocking",
+        "workers",
+        "processes",
+        "name",
+    ];
     let section = found.section(&[&keys[..], &routing::KEYS, &pattern::KEYS].concat(), findings);
     let service = required(found, &section, "service", findings);
     let rate_found = required(found, &section, "rate", findings);
@@ -233,10 +251,26 @@ fn callers_of(found: &Found<'_>, places: &Endpoints, findings: &mut Findings) ->
     let hosts = section.found("hosts").map_or(Some(Vec::new()), |found| places.set_of_hosts(&found, findings));
     let services = written_services(&service?, places, findings);
     let workers = section.found("workers").map_or(Some(None), |found| count(&found, findings, &WORKERS).map(Some));
+    let own =
+        section.found("processes").map_or(Some(0), |found| own_processes(&found, call.as_ref()?, processes, findings));
+    let name = section
+        .found("name")
+        .map_or(Some(None), |found| text(&found, findings, "a name").map(|it| Some(it.to_owned())));
     let mut line = Callers { rate: rate(&rate_found?, findings)?, hosts: hosts?, ..call? };
     line.pattern.workers = workers?;
+    (line.routing.processes, line.routing.caller) = (processes..processes + own?, name?);
     let balanced = |service: &String| routing::balanced(found, &line, service, places, findings);
     Some(services?.iter().map(balanced).collect::<Option<Vec<_>>>()?.concat())
+}
+
+fn own_processes(found: &Found<'_>, call: &Callers, earlier: usize, findings: &mut Findings) -> Option<usize> {
+    let own = count(found, findings, &(1..=PROCESSES_MAX))?;
+    if call.routing.choice.is_none() {
+        found.complain(findings, "expected choose or balance, because only those depend on the process");
+    } else if earlier + own > PROCESSES_MAX {
+        found.complain(findings, format!("expected at most {PROCESSES_MAX} processes for all callers together"));
+    }
+    (call.routing.choice.is_some() && earlier + own <= PROCESSES_MAX).then_some(own)
 }
 
 /// Reads how a call is made. The result has no service, rate or hosts yet.
@@ -298,6 +332,9 @@ const QUEUE: usize = 1_000;
 
 /// The sizes of a worker pool.
 pub(super) const WORKERS: RangeInclusive<usize> = 1..=100_000;
+
+/// On each host. Each has a client of its own.
+const PROCESSES_MAX: usize = 64;
 
 /// The default call timeout.
 const TIMEOUT: Duration = Duration::from_millis(500);

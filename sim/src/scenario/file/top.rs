@@ -51,8 +51,13 @@ pub(super) fn scenario(tree: &Node, changes: &Changes, findings: &mut Findings) 
     let places = services_and_callers(&top, &mut scenario, findings);
     pools::place_services(&written_pools, &mut scenario.topology.pools, &places, findings);
     let entries = entries(&scenario);
-    let stage =
-        faults::Stage { endpoints: &places, entries: &entries, duration: scenario.duration, seed: changes.seed };
+    let stage = faults::Stage {
+        callers: &scenario.callers,
+        endpoints: &places,
+        entries: &entries,
+        duration: scenario.duration,
+        seed: changes.seed,
+    };
     scenario.faults = top.found("faults").map(|found| faults::faults(&found, stage, findings)).unwrap_or_default();
     scenario.measured_from = scenario.faults.first().map_or(Duration::ZERO, |fault| fault.at);
     (scenario.has_twin, scenario.judges_choice) =

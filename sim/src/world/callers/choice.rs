@@ -3,34 +3,36 @@
 use std::io;
 
 use breaker_client::instances::{Offer, Order};
-use breaker_client::{RepeatableCall, Service};
+use breaker_client::{Rejected, RepeatableCall, Service};
 use rand::RngExt;
 use rand::rngs::StdRng;
 use tokio::time::Instant;
 
 use super::guard::Pass;
 use super::repeat::Attempts;
-use super::{Applications, CallResult, Request, Wait};
+use super::{Applications, CallResult, Destination, Request, Wait};
+use crate::world::calls::Asked;
 
 /// The choice of one call and its retries.
 pub(super) struct Choice {
-    service: Service,
+    pub(super) service: Service,
+    /// `None` for the host's shared client.
+    pub(super) process: Option<usize>,
     order: Order,
     caller: u64,
 }
 
 impl Applications {
-    /// Returns `None` for a caller that does not choose, has nothing to choose from, or has no agent in this mode.
+    /// Returns `None` for a caller that does not choose, or has no agent in this mode.
     pub(super) fn choice(&self, request: &Request<'_>, instances: &[&str], rng: &mut StdRng) -> Option<Choice> {
-        let order = request.callers.routing.choice.filter(|_| instances.len() > 1)?;
-        // A twin draws it too, so that its later numbers are the same.
+        let routing = &request.callers.routing;
+        let order = routing.choice?;
+        // A twin draws them too, so that its later numbers are the same.
         let caller = rng.random();
+        let process = (!routing.processes.is_empty()).then(|| rng.random_range(routing.processes.clone()));
+        let client = process.map_or(self.client.as_ref(), |number| self.processes.get(&number))?;
         let (name, _) = instances[0].rsplit_once('/')?;
-        Some(Choice {
-            service: self.client.as_ref()?.service(name).with_wait(request.callers.pattern.wait),
-            order,
-            caller,
-        })
+        Some(Choice { service: client.service(name).with_wait(request.callers.pattern.wait), process, order, caller })
     }
 
     /// Makes one attempt, and returns whether it may be retried. A rejection counts for the first instance.
@@ -60,14 +62,20 @@ impl Applications {
                 let asked = self.world.attribute(asked, to.service);
                 self.send(request, guarded.name, to, &asked, Pass::Agent(permit, Some(chosen)), rng).await
             }
-            Err(rejected) => {
-                self.record_limit(first, &rejected);
-                request
-                    .reserves
-                    .inspect(|reserves| reserves.release(guarded.name, CallResult::Refused, Instant::now()));
-                self.world.refused(&self.world.attribute(asked, first.service));
-                Ok((CallResult::Refused, false))
-            }
+            Err(rejected) => Ok(self.reject_choice(request, [guarded, first], asked, &rejected)),
         }
+    }
+
+    pub(super) fn reject_choice(
+        &self,
+        request: &Request<'_>,
+        [guarded, first]: [Destination<'_>; 2],
+        asked: Asked,
+        rejected: &Rejected,
+    ) -> (CallResult, bool) {
+        self.record_limit(first, rejected);
+        request.reserves.inspect(|reserves| reserves.release(guarded.name, CallResult::Refused, Instant::now()));
+        self.world.refused(&self.world.attribute(asked, first.service));
+        (CallResult::Refused, false)
     }
 }

@@ -123,6 +123,7 @@ impl Applications {
             instances.shuffle(rng);
         }
         instances.insert(if is_ordered { routing.position } else { 0 }, request.first.name);
+        self.world.keep_listed(&mut instances);
         let mut came = self.with_retries(request, &mut instances, rng).await?;
         for failover in &routing.failover {
             if !(came.is_retriable() || came == CallResult::Refused) || request.cancelled.initialized() {
@@ -132,6 +133,7 @@ impl Applications {
             if !is_ordered {
                 instances.shuffle(rng);
             }
+            self.world.keep_listed(&mut instances);
             came = self.with_retries(request, &mut instances, rng).await?;
         }
         self.close(request, demand, came);
@@ -171,8 +173,10 @@ impl Applications {
         instances: &mut [&str],
         rng: &mut StdRng,
     ) -> io::Result<(CallResult, bool)> {
-        if let Some(choice) = choice {
-            return Box::pin(self.choose(request, choice, instances, rng)).await;
+        match (choice, request.callers.routing.connections) {
+            (Some(choice), Some(how)) => return Box::pin(self.connect(request, choice, how, instances, rng)).await,
+            (Some(choice), None) => return Box::pin(self.choose(request, choice, instances, rng)).await,
+            (None, _) => {}
         }
         for _ in 0..instances.len() {
             let to = self.destination(instances[0])?;

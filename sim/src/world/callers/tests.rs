@@ -108,8 +108,13 @@ async fn lived(run: &Run) -> (super::super::ledger::Bin, Vec<u64>, World) {
     let wire = Arc::new(Wire::default());
     let end = |end| Arc::new(WireEnd { wire: Arc::clone(&wire), end });
     let services = Arc::new(BTreeMap::from([("payments".to_owned(), end(1).local_addr().unwrap())]));
-    let software =
-        async { tokio::join!(world.service("payments", end(1)), world.callers(0, None, None, end(0), services, 7)).0 };
+    let software = async {
+        tokio::join!(
+            world.service("payments", end(1)),
+            world.callers(0, crate::world::Clients::default(), None, end(0), services, 7)
+        )
+        .0
+    };
     assert!(timeout(Duration::from_secs(100), software).await.is_err(), "nobody stops by himself");
     let findings = world.finish(Duration::from_secs(100), &Default::default());
     let mut sum = super::super::ledger::Bin::default();
@@ -240,7 +245,7 @@ fn down(mode: Down) -> Vec<FaultKind> {
 }
 
 fn per_host(host: usize, effect: HostEffect) -> Vec<FaultKind> {
-    vec![FaultKind::PerHost { service: "payments".to_owned(), hosts: vec![host], effect }]
+    vec![FaultKind::PerHost { service: "payments".to_owned(), hosts: vec![host], caller: None, effect }]
 }
 
 #[tokio::test(start_paused = true)]

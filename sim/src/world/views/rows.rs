@@ -7,6 +7,8 @@ use breaker_client::views::{ServiceSummary, Verdict};
 use super::course::{Course, Trend};
 use super::score::{Edge, Score, Severity, TOLERANCE};
 use super::{Context, Subject, seconds};
+use crate::outcome::choice::repair_time;
+use crate::plan::{Fault, FaultKind};
 use crate::world::facts::Facts;
 use crate::world::truth::Window;
 
@@ -125,14 +127,16 @@ impl<'a> RowCheck<'a> {
     }
 }
 
-fn had_fault(Facts { truth, roster, .. }: &Facts, instance: &str, now: Duration) -> bool {
-    let window = Window::before(now, REPAIR_NOTICED_WITHIN);
-    truth.in_force(window).any(|what| what.service().is_some_and(|faulty| faulty == instance))
-        || (0..roster.hosts()).any(|host| truth.blocks_calls(host, instance, window))
+/// Whether an instance has a fault, or its repair may not have been noticed yet. One that strikes a single caller is not its own.
+pub(super) fn had_fault(Facts { truth, roster, .. }: &Facts, instance: &str, now: Duration) -> bool {
+    let is_recent = |(fault, began, ended): (&Fault, Option<Duration>, Option<Duration>)| {
+        let is_own =
+            fault.what.service() == Some(instance) && !matches!(fault.what, FaultKind::PerHost { caller: Some(_), .. });
+        is_own && began.is_some_and(|began| began <= now && ended.is_none_or(|at| now <= at + repair_time(at - began)))
+    };
+    let window = Window::before(now, repair_time(Duration::ZERO));
+    truth.faults().any(is_recent) || (0..roster.hosts()).any(|host| truth.blocks_calls(host, instance, window))
 }
-
-/// Only a trickle of calls can show that an instance is repaired.
-const REPAIR_NOTICED_WITHIN: Duration = Duration::from_secs(30);
 
 /// Where views are rare, two wrong ones in a row can be chance.
 const WRONG_VIEWS_MIN: usize = 3;

@@ -83,7 +83,9 @@ fn service_errors<'a>(reader: &mut Reader<'a, '_>, value: &Found<'a>, section: &
     let mode = mode(reader, section);
     let (((services, rate), hosts), mode) = of_callers(reader, value, "rate", share).zip(mode)?;
     let fault = |service| match hosts.clone() {
-        Some(hosts) => FaultKind::PerHost { service, hosts, effect: HostEffect::Errors { rate, mode } },
+        Some((hosts, caller)) => {
+            FaultKind::PerHost { service, hosts, caller, effect: HostEffect::Errors { rate, mode } }
+        }
         None => FaultKind::ServiceErrors { service, rate, mode },
     };
     Some(services.into_iter().map(fault).collect())
@@ -98,7 +100,9 @@ fn rate_limit<'a>(reader: &mut Reader<'a, '_>, value: &Found<'a>, section: &Sect
     let wait = section.found("retry_after").map_or(Some(None), |found| duration(&found, reader.findings).map(Some));
     let (((services, to), hosts), retry_after) = of_callers(reader, value, "to", rate).zip(wait)?;
     let fault = |service| match hosts.clone() {
-        Some(hosts) => FaultKind::PerHost { service, hosts, effect: HostEffect::Quota { to, retry_after } },
+        Some((hosts, caller)) => {
+            FaultKind::PerHost { service, hosts, caller, effect: HostEffect::Quota { to, retry_after } }
+        }
         None => FaultKind::RateLimit { service, to, retry_after },
     };
     Some(services.into_iter().map(fault).collect())
@@ -145,16 +149,39 @@ fn of_service<'a, T>(reader: &mut Reader<'a, '_>, value: &Found<'a>, key: &str, 
     target(reader, value, &section, key, read)
 }
 
-/// The same, with optional `hosts`.
+/// The hosts that a fault singles out, and the name of one caller on them.
+type Victims = (Vec<usize>, Option<String>);
+
+/// The same, with optional `hosts` and `caller`.
 fn of_callers<'a, T>(
     reader: &mut Reader<'a, '_>,
     value: &Found<'a>,
     key: &str,
     read: Read<T>,
-) -> Option<(Target<T>, Option<Vec<usize>>)> {
-    let section = value.section(&["service", key, "hosts"], reader.findings);
+) -> Option<(Target<T>, Option<Victims>)> {
+    let section = value.section(&["service", key, "hosts", "caller"], reader.findings);
     let hosts = section.found("hosts").map(|found| reader.stage.endpoints.set_of_hosts(&found, reader.findings));
-    target(reader, value, &section, key, read).zip(hosts.map_or(Some(None), |hosts| hosts.map(Some)))
+    let caller = section.found("caller").map(|found| named_caller(reader, &found));
+    let target = target(reader, value, &section, key, read)?;
+    let victims = match (hosts, caller) {
+        (None, None) => None,
+        (Some(hosts), None) => Some((hosts?, None)),
+        (None, Some(caller)) => Some(caller?),
+        (Some(hosts), Some(caller)) => Some((hosts?, caller?.1)),
+    };
+    Some((target, victims))
+}
+
+fn named_caller<'a>(reader: &mut Reader<'a, '_>, found: &Found<'a>) -> Option<Victims> {
+    let (name, callers) = (text(found, reader.findings, "the name of a caller")?, reader.stage.callers);
+    let Some(line) = callers.iter().find(|line| line.routing.caller.as_deref() == Some(name)) else {
+        let mut known: Vec<_> = callers.iter().filter_map(|line| line.routing.caller.as_deref()).collect();
+        known.dedup();
+        unknown(found, reader.findings, "caller", name, &known);
+        return None;
+    };
+    let hosts = if line.hosts.is_empty() { (0..reader.stage.endpoints.hosts()).collect() } else { line.hosts.clone() };
+    Some((hosts, Some(name.to_owned())))
 }
 
 fn target<'a, T>(

@@ -53,7 +53,7 @@ fn an_invalid_pattern_has_one_error_that_says_what_to_write() {
 
 #[test]
 fn errors_and_rate_limits_can_name_hosts() {
-    let of = |effect| FaultKind::PerHost { service: "pay".to_owned(), hosts: vec![1, 2], effect };
+    let of = |effect| FaultKind::PerHost { service: "pay".to_owned(), hosts: vec![1, 2], caller: None, effect };
     let errors = what("service_errors: {service: pay, rate: 50%, hosts: h1..h2}, mode: hang");
     assert_eq!(errors, of(HostEffect::Errors { rate: 0.5, mode: Down::Hang }));
     let quota = what("rate_limit: {service: pay, to: 2/s, hosts: [h1, h2]}, retry_after: 3s");

@@ -14,7 +14,12 @@ fn is_late(stand: &Stand, until_s: u64) -> bool {
 }
 
 fn errors(hosts: Vec<usize>) -> FaultKind {
-    FaultKind::PerHost { service: "a".to_owned(), hosts, effect: HostEffect::Errors { rate: 1.0, mode: Down::Refuse } }
+    FaultKind::PerHost {
+        service: "a".to_owned(),
+        hosts,
+        caller: None,
+        effect: HostEffect::Errors { rate: 1.0, mode: Down::Refuse },
+    }
 }
 
 #[test]
