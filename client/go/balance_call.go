@@ -2,6 +2,7 @@ package breakerd
 
 import (
 	"context"
+	"errors"
 	"net/http"
 	"net/http/httptrace"
 	"strings"
@@ -41,6 +42,8 @@ type balancedCall struct {
 	current                 connectionUse // The zero value if the call has no connection that can be retired.
 	choice                  *choice       // Nil unless the call is reported for an address.
 	dialed                  string        // The address that the call has tried last.
+	firstAnswer             []string      // That of a dial which has yielded to a test, for the next dial.
+	mayYield                bool          // Whether the call began before the addresses were known, and may still become a test.
 	status                  int           // Of the response, or zero.
 	answerTook              time.Duration // From getting the connection to the response.
 	isTraced, isJudged      bool
@@ -76,7 +79,7 @@ func (c *balancedCall) attach(ctx context.Context) context.Context {
 	return ctx
 }
 
-// roundTrip repeats a request that was not written because its connection was retired. The receiver may be nil.
+// roundTrip repeats a request that was not written because of a retired connection or a test. The receiver may be nil.
 func (c *balancedCall) roundTrip(base http.RoundTripper, request *http.Request) (*http.Response, error) {
 	if c == nil {
 		return base.RoundTrip(request)
@@ -124,7 +127,11 @@ func (c *balancedCall) prepare(sent *http.Request, body *heldBody) int {
 	c.origin.mutex.Lock()
 	defer c.origin.mutex.Unlock()
 	at := now()
-	if c.pool == nil {
+	if c.pool == nil || c.firstAnswer != nil {
+		if c.pool != nil {
+			c.stopWaiting()
+			c.pool.calls--
+		}
 		c.planTest(at)
 		c.pool = c.origin.poolOf(c.sender, at)
 		c.pool.calls++
@@ -168,6 +175,9 @@ func (c *balancedCall) await(ctx context.Context, opened <-chan struct{}, wait t
 func (c *balancedCall) wasTurnedAway(attempt int, err error) bool {
 	c.origin.mutex.Lock()
 	defer c.origin.mutex.Unlock()
+	if errors.Is(err, errTestIsDue) {
+		return true
+	}
 	if c.lane != nil && isUnreachable(err) {
 		return c.dropLane()
 	}

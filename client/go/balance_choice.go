@@ -4,6 +4,8 @@ package breakerd
 
 import (
 	"context"
+	"net/netip"
+	"strings"
 	"time"
 )
 
@@ -12,9 +14,22 @@ const outlierShare = 0.25
 
 var notSent = ended{Outcome: Outcome{Result: Cancelled}}
 
-// newChoice returns nil for a single address, and inside [Choose], whose list names the service's instances.
+// reportsAddresses is false inside [Choose], whose list names the service's instances.
+func (c *balancedCall) reportsAddresses() bool {
+	return c.sender.dial != nil && !c.permit.isLate && c.permit.nearestChoice() == nil
+}
+
+// reportLookup takes the addresses of the family in use. A URL with an address needs no lookup, and has no siblings.
+func (c *balancedCall) reportLookup(addresses []string) {
+	name, service := strings.ToLower(c.origin.key.host), c.permit.service
+	if _, err := netip.ParseAddrPort(name); err != nil && len(addresses) > 0 && c.reportsAddresses() {
+		service.agent.instancesOf(service).reportLookup(wireName(name), addresses, now())
+	}
+}
+
+// newChoice returns nil for a single address, and if the call reports none.
 func (c *balancedCall) newChoice(offered []string) *choice {
-	if len(offered) < 2 || c.sender.dial == nil || c.permit.isLate || c.permit.nearestChoice() != nil {
+	if len(offered) < 2 || !c.reportsAddresses() {
 		return nil
 	}
 	return &choice{caller: c.request.Context(), service: c.permit.service, offered: offered}

@@ -204,3 +204,23 @@ func TestBalanceChangesNothingElse(t *testing.T) {
 		}
 	})
 }
+
+func TestBalanceReportsEachNewAnswer(t *testing.T) {
+	p := newPods(t, "http")
+	agent, client, api := withTests(t, equalWeights)
+	web := p.web(client, &http.Transport{DisableKeepAlives: true})
+	p.resolveTo("::1", podA)
+	p.get(web, "/")
+	expectText(t, linesOf(agent, client, "choosing"), "[]")
+	for _, answer := range [][]string{{podA}, {podA, podB}, {podB, podA}} {
+		p.resolveTo(answer...)
+		p.get(web, "/")
+	}
+	p.resolveTo(podB)
+	testkit.Must(bodyOf(web.Get("http://" + podB + ":" + p.port)))
+	duringCallTo(api, "a", func(ctx context.Context) error {
+		return testkit.Must(web.Do(testkit.Must(http.NewRequestWithContext(ctx, "GET", p.url, nil)))).Body.Close()
+	})
+	want := "[[lookup api api.test:%[1]s 0 %[2]s:%[1]s] [lookup api api.test:%[1]s 0 %[2]s:%[1]s,%[3]s:%[1]s]]"
+	expectText(t, linesOf(agent, client, "lookup"), fmt.Sprintf(want, p.port, podA, podB))
+}

@@ -45,9 +45,16 @@ func (d addressDialer) connect(ctx context.Context, network, target string) (net
 		ctx, cancel = context.WithTimeout(ctx, laneTimeout)
 		defer cancel()
 	}
-	host, addresses, err := resolve(ctx, target)
+	host, port, err := net.SplitHostPort(target)
+	addresses := call.takeFirstAnswer()
+	if err == nil && addresses == nil {
+		addresses, err = resolve(ctx, host, port)
+	}
 	if err != nil {
 		return nil, &net.OpError{Op: "dial", Net: network, Err: err}
+	}
+	if call.yieldsToTest(ctx, addresses) {
+		return nil, errTestIsDue
 	}
 	var start sync.Once
 	var handshakes atomic.Int32
@@ -105,10 +112,9 @@ func (handshakeTimeoutError) Timeout() bool   { return true }
 func (handshakeTimeoutError) Temporary() bool { return true }
 
 // resolve returns at least one address with its port, or an error.
-func resolve(ctx context.Context, target string) (host string, addresses []string, err error) {
-	host, port, err := net.SplitHostPort(target)
-	if err != nil || host == "" {
-		return host, []string{target}, err
+func resolve(ctx context.Context, host, port string) (addresses []string, err error) {
+	if host == "" {
+		return []string{net.JoinHostPort(host, port)}, nil
 	}
 	trace := httptrace.ContextClientTrace(ctx)
 	hooks := httptrace.WithClientTrace(context.Background(), &httptrace.ClientTrace{DNSStart: trace.DNSStart, DNSDone: trace.DNSDone})
@@ -121,7 +127,7 @@ func resolve(ctx context.Context, target string) (host string, addresses []strin
 	if err == nil && len(addresses) == 0 {
 		err = &net.AddrError{Err: "no suitable address found", Addr: host}
 	}
-	return host, addresses, err
+	return addresses, err
 }
 
 // lookupContext hides the connections to name servers from a trace, as [net.Dialer] does.

@@ -10,8 +10,6 @@ import (
 	"net/netip"
 	"sync"
 	"time"
-
-	"example.com/breakerd/internal/balance"
 )
 
 const (
@@ -28,12 +26,12 @@ type origin struct {
 	idleEntry *list.Element
 	idleSince time.Duration
 
-	mutex       sync.Mutex // Also guards its pools, connections and calls. All methods in this file need it.
-	pools       map[*sender]*originPool
-	nextSweep   time.Duration
-	offered     []string      // The latest answer's addresses of the family in use.
-	connectTime time.Duration // Of the latest connection.
-	tests       balance.AddressTests
+	mutex          sync.Mutex // Also guards its pools, connections and calls. All methods in this file need it.
+	pools          map[*sender]*originPool
+	nextSweep      time.Duration
+	offered        []string      // The latest answer's addresses of the family in use.
+	connectTime    time.Duration // Of the latest connection.
+	callsSinceTest int
 	retirements
 }
 

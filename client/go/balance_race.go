@@ -123,14 +123,20 @@ func newAddressRace(call *balancedCall, addresses []string) *addressRace {
 	if r.isFamilyKnown {
 		preferred = o.offered[0]
 	}
+	r.families = byFamily(addresses, preferred)
+	return r
+}
+
+// byFamily puts the family of the preferred address first.
+func byFamily(addresses []string, preferred string) (families [2][]string) {
 	for _, address := range addresses {
 		if strings.HasPrefix(address, "[") == strings.HasPrefix(preferred, "[") {
-			r.families[0] = append(r.families[0], address)
+			families[0] = append(families[0], address)
 		} else {
-			r.families[1] = append(r.families[1], address)
+			families[1] = append(families[1], address)
 		}
 	}
-	return r
+	return families
 }
 
 // next alternates between the families, unless one has connected before.
@@ -168,6 +174,11 @@ func (r *addressRace) remember(offered []string, connectTime time.Duration) {
 
 // report blames neither the family that is not used, nor an address that has had less time than the winner, which may be nil.
 func (r *addressRace) report(winner *dialAttempt) {
+	if winner != nil {
+		r.call.reportLookup(r.families[winner.family])
+	} else if r.isFamilyKnown || len(r.families[1]) == 0 {
+		r.call.reportLookup(r.families[0])
+	}
 	for _, a := range r.attempts {
 		isExcused := winner != nil && (a.family != winner.family || a.err == os.ErrDeadlineExceeded && a.began >= winner.began)
 		if a.err == nil || isExcused {

@@ -32,6 +32,7 @@ func (c *balancedCall) take(got httptrace.GotConnInfo) bool {
 	defer c.leaveLane()
 	k := c.pool.find(got, c.clone, at)
 	c.current, c.isTraced = connectionUse{}, k != nil
+	c.firstAnswer, c.mayYield = nil, false
 	c.choice.end(notSent)
 	if k != nil {
 		k.isProxied = k.isProxied || c.isProxied.Load()

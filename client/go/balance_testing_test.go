@@ -2,7 +2,11 @@ package breakerd_test
 
 import (
 	"fmt"
+	"io"
+	"net/http"
+	"net/http/httptrace"
 	"strings"
+	"sync/atomic"
 	"testing"
 
 	"example.com/breakerd/internal/testkit"
@@ -10,6 +14,10 @@ import (
 
 func (p *pods) askForTest(host string) string {
 	return fmt.Sprintf("test api %s:%s\n", host, p.port)
+}
+
+func (p *pods) out(host string) string {
+	return fmt.Sprintf("out api %s:%s\n", host, p.port)
 }
 
 func TestBalanceTestsAddressOnceOnItsOwnConnection(t *testing.T) {
@@ -30,6 +38,56 @@ func TestBalanceTestsAddressOnceOnItsOwnConnection(t *testing.T) {
 		expectText(t, fmt.Sprint(tests), "[10]")
 		testkit.ExpectResults(t, agent, client, strings.Repeat("success ", 30)+"success")
 		testkit.WaitFor(t, "the end of the test", func() bool { return p.closed.Load() == 1 && p.isReported(agent, podB, "success") })
+		expectText(t, linesOf(agent, client, "testing", "lookup"), "[]")
+	})
+}
+
+func TestBalanceLeavesAddressThatIsOutAndTestsItAtOnce(t *testing.T) {
+	forProtocols(t, func(t *testing.T, p *pods) {
+		p.resolveTo(podA, podB)
+		agent, client, _ := withTests(t, p.weight(podA, 0)+equalWeights)
+		web := p.web(client, p.base())
+		podsWith := func(weights string) string {
+			agent.Set(testkit.Policy{Weights: weights + equalWeights})
+			client.Flush()
+			return podOf(p.get(web, "/")) + " " + podOf(p.get(web, "/"))
+		}
+		expectText(t, podsWith(p.weight(podA, 0)), podB+" "+podB)
+		expectText(t, podsWith(p.out(podB)), podA+" "+podA)
+		expectText(t, podsWith(p.out(podB)+p.askForTest(podB)), podB+" "+podA)
+		expectText(t, podsWith(p.out(podB)+p.weight(podA, 0)), podB+" "+podB)
+		expectText(t, linesOf(agent, client, "testing"), fmt.Sprintf("[[testing api %s:%s]]", podB, p.port))
+	})
+}
+
+func TestBalanceTestsWithItsFirstConnection(t *testing.T) {
+	forProtocols(t, func(t *testing.T, p *pods) {
+		p.resolveTo(podA, podB)
+		_, client, _ := withTests(t, p.out(podB)+p.askForTest(podB)+equalWeights)
+		web := p.web(client, p.base())
+		var lookups atomic.Int64
+		request := testkit.Must(http.NewRequest("POST", p.url, struct{ io.Reader }{strings.NewReader("order")}))
+		trace := &httptrace.ClientTrace{DNSStart: func(httptrace.DNSStartInfo) { lookups.Add(1) }}
+		body := testkit.Must(bodyOf(web.Do(request.WithContext(httptrace.WithClientTrace(request.Context(), trace)))))
+		expectText(t, fmt.Sprint(podOf(body), " ", p.posts.Load(), lookups.Load(), p.opened.Load()), podB+" 1 1 1")
+		expectText(t, podOf(p.get(web, "/")), podA)
+		testkit.WaitFor(t, "the end of the test", func() bool { return p.closed.Load() == 1 })
+	})
+}
+
+func TestBalanceMakesOneTestInItsFirstBurst(t *testing.T) {
+	forProtocols(t, func(t *testing.T, p *pods) {
+		p.resolveTo(podA, podB)
+		agent, client, _ := withTests(t, p.out(podB)+p.askForTest(podB)+equalWeights)
+		web, answers, all := p.web(client, p.base()), make(chan string), ""
+		for range 20 {
+			go func() { answers <- podOf(p.get(web, "/")) }()
+		}
+		for range 20 {
+			all += <-answers
+		}
+		expectText(t, fmt.Sprint(strings.Count(all, podB)), "1")
+		testkit.ExpectResults(t, agent, client, strings.Repeat("success ", 19)+"success")
 	})
 }
 

@@ -11,7 +11,8 @@ var ErrNoInstances = WithOutcome(errors.New("breakerd: the list of instances is 
 
 // Choose is like [Do], but passes call one of the service's instances, such as "10.0.0.5:8080" or a URL. It prefers those
 // that the cluster finds healthy, and those with few calls of this process in flight. It skips an instance whose own
-// breaker rejects calls, and is rejected only if all do, or the service does. The list may differ between calls.
+// breaker rejects calls, and is rejected only if all do, or the service does. A broken instance gets only the single calls
+// that test it. The list may differ between calls.
 //
 // It runs call at most once, unless the service is [Service.Repeatable]. After a failure, another instance is preferred by
 // the next choice with the same context, by the next one of the client, and by a retry after [Retries.Wait]. For a
@@ -22,7 +23,7 @@ var ErrNoInstances = WithOutcome(errors.New("breakerd: the list of instances is 
 func Choose[T any](
 	ctx context.Context, service *Service, instances []string, call func(ctx context.Context, instance string) (T, error),
 ) (T, error) {
-	return guardChoice(ctx, &choice{caller: ctx, service: service, offered: instances}, call)
+	return guardChoice(ctx, &choice{caller: ctx, service: service, offered: instances, mayTest: true}, call)
 }
 
 // ChooseInOrder is like [Choose] for a primary with backups. It takes the first instance that neither rejects calls nor
@@ -31,7 +32,7 @@ func Choose[T any](
 func ChooseInOrder[T any](
 	ctx context.Context, service *Service, instances []string, call func(ctx context.Context, instance string) (T, error),
 ) (T, error) {
-	return guardChoice(ctx, &choice{caller: ctx, service: service, offered: instances, isOrdered: true}, call)
+	return guardChoice(ctx, &choice{caller: ctx, service: service, offered: instances, isOrdered: true, ignoresOut: true}, call)
 }
 
 func guardChoice[T any](ctx context.Context, c *choice, call func(context.Context, string) (T, error)) (result T, err error) {
@@ -40,7 +41,7 @@ func guardChoice[T any](ctx context.Context, c *choice, call func(context.Contex
 	}
 	asking := ctx
 	if ctx.Err() != nil {
-		asking = context.WithoutCancel(ctx)
+		asking, c.mayTest = context.WithoutCancel(ctx), false
 	}
 	if err := c.awaitPick(asking); err != nil {
 		return result, err
@@ -67,6 +68,9 @@ type choice struct {
 
 	began, took    time.Duration
 	earlier, later *choice // In the table's list of calls that may become overdue.
+
+	ignoresOut bool // Its balancer makes no tests, so only a weight can bring calls back to an instance.
+	mayTest    bool
 
 	isOrdered, isInFlight, isOverdue, hasEnded bool
 }
@@ -123,7 +127,7 @@ func (p *permitState) tryInstances(ctx context.Context, acquire func() error) er
 		}
 		// Each attempt may wait in a full pool, which must not add up over a long list.
 		isPoolFull := rejection.Code == "pool_full"
-		skipped[c.instance.name] = true
+		skipped[c.instance.name], c.mayTest = true, false
 		if isPoolFull && wasPoolFull || !c.pick(filter{at: now(), skipped: skipped}) {
 			return err
 		}

@@ -13,21 +13,26 @@ func (c *choice) withdrawLocked() {
 	if c.isInFlight && c.isTrial {
 		c.instance.nextTrial = 0
 	}
+	if c.isInFlight && c.isTest {
+		c.instance.testedAt = 0
+	}
 	c.leave()
 }
 
 // start follows the permit. If the weights have changed while the call waited for it, it picks again.
 func (c *choice) start() {
 	t := c.table
-	t.mutex.Lock()
-	defer t.mutex.Unlock()
-	at := now()
-	if c.weights != t.currentWeights() && !c.isGuarded {
-		c.pickLocked(filter{at: at, hasServicePermit: true})
-	}
-	c.began = at
-	t.failures.noteRetry(c.caller)
-	t.watch(c)
+	t.update(func() {
+		at := now()
+		if c.weights != t.currentWeights() && !c.isGuarded {
+			c.pickLocked(filter{at: at, hasServicePermit: true})
+		}
+		if c.began = at; c.isTest {
+			t.beginTest(c.instance, at)
+		}
+		t.failures.noteRetry(c.caller)
+		t.watch(c)
+	})
 }
 
 // leave ends the call's time in flight. It needs the table's mutex.

@@ -14,6 +14,7 @@ type candidate struct {
 	index    int
 	guidance
 	isTrial bool // Of an instance that this process has found to be failing.
+	isTest  bool // One that the agent has asked for.
 }
 
 // filter says which instances a pick may take.
@@ -38,9 +39,13 @@ func (c *choice) pickLocked(f filter) bool {
 	c.table.forgetIdle(f.at)
 	c.weights = c.table.currentWeights()
 	var picked candidate
+	// A retry has already lost one attempt.
+	if len(c.weights.toTest) > 0 && c.mayTest && !f.allowsRejecting && len(c.table.failures.toAvoid(c.caller, f.at)) == 0 {
+		picked = c.dueForTest(&f, false)
+	}
 	if c.isOrdered {
 		picked = c.firstUsable(&f)
-	} else {
+	} else if !picked.isTest {
 		// Avoiding a failed instance would overload the healthy ones too.
 		isSpread := happens(c.weights.spread)
 		if !isSpread {
@@ -55,6 +60,9 @@ func (c *choice) pickLocked(f filter) bool {
 	c.candidate, c.isInFlight = picked, true
 	if c.instance.inFlight++; c.isTrial {
 		c.instance.nextTrial = f.at + trialInterval
+	}
+	if c.isTest {
+		c.instance.testedAt = f.at // No other call may take the test while this one waits for its permit.
 	}
 	return true
 }
@@ -78,6 +86,9 @@ func (c *choice) weigh(i *instance, at time.Duration) candidate {
 	entry.isGuarded = entry.isGuarded && i.hasEndpointOf(c.service)
 	if entry.isGuarded && i.isKnownOpen(at) {
 		entry.weight = 0
+	}
+	if entry.isOut && !c.ignoresOut {
+		entry.weight, entry.isFailing = min(entry.weight, lastResort), true
 	}
 	if c.weights.isLocal && i.failures >= failingAfter {
 		if entry.isTrial = at >= i.nextTrial; !entry.isTrial {

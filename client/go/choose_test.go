@@ -56,6 +56,17 @@ func weighted(t *testing.T, weights string) (*testkit.Agent, *breakerd.Client, *
 	return agent, client, client.Service("api")
 }
 
+// withTests is like weighted, with an agent that takes tests and lookups.
+func withTests(t *testing.T, weights string) (*testkit.Agent, *breakerd.Client, *breakerd.Service) {
+	agent, client := testkit.Connect(t, testkit.Policy{Revision: 7, Weights: weights})
+	return agent, client, client.Service("api")
+}
+
+func linesOf(agent *testkit.Agent, client *breakerd.Client, verbs ...string) string {
+	client.Flush()
+	return fmt.Sprint(agent.Lines(verbs...))
+}
+
 func expectText(t *testing.T, got, want string) {
 	t.Helper()
 	if got != want {
@@ -79,6 +90,32 @@ func TestSharesFollowWeights(t *testing.T) {
 			}
 		}
 	}
+}
+
+func TestInstanceThatIsOutIsTheLastResortExceptInOrder(t *testing.T) {
+	_, _, api := withTests(t, "weight api z 0 0 1\nout api a\nout api z\n"+equalWeights)
+	expectText(t, anyOf(api, "ab", "", 50), strings.Repeat("b", 50))
+	expectText(t, anyOf(api, "za", "", 10)+firstOf(api, "ab", "", 10), strings.Repeat("a", 20))
+}
+
+func TestOneChoiceTestsInstanceThatIsOut(t *testing.T) {
+	for _, weights := range []string{equalWeights, "weights api 1 0 0\n"} {
+		agent, client, api := withTests(t, "weight api c 1 1 0\nout api a\ntest api a\ntest api c\n"+weights)
+		expectText(t, firstOf(api, "ba", "", 1)+anyOf(api, "bca", "", 1)+anyOf(api, "ba", "", 3), "babbb")
+		expectText(t, linesOf(agent, client, "testing"), "[[testing api a]]")
+	}
+}
+
+func TestRetryOrRejectedChoiceLeavesTheTest(t *testing.T) {
+	const weights = "out api a\ntest api a\n" + equalWeights
+	agent, client, api := withTests(t, weights)
+	expectText(t, anyOf(api, "c", "c", 1)+anyOf(api, "abc", "", 1), "cb")
+	agent.Set(testkit.Policy{Weights: weights, State: "forced_open"})
+	client.Flush()
+	expectText(t, anyOf(api, "ab", "", 1)+linesOf(agent, client, "testing"), "-[]")
+	agent.Set(testkit.Policy{Weights: weights})
+	client.Flush()
+	expectText(t, anyOf(api, "ab", "", 2), "ab")
 }
 
 func TestOnlyUnorderedChoicesAvoidLoad(t *testing.T) {

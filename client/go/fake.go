@@ -232,6 +232,7 @@ func (b *fakeBreaker) requestWeights(time.Duration, int) bool {
 
 func (*fakeBreaker) awaitWeights(context.Context, int) {}
 func (*fakeBreaker) sendReports(bool)                  {}
+func (*fakeBreaker) knowsTests() bool                  { return false }
 
 func (b *fakeBreaker) httpTraffic() *httpparts.Traffic { return &b.traffic }
 

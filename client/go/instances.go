@@ -39,7 +39,8 @@ type instanceTable struct {
 	nextSweep      time.Duration
 	order          shuffle
 	failures       recentFailures
-	lateness       *repeatrules.Lateness // Nil before the first repeatable call.
+	lateness       *repeatrules.Lateness     // Nil before the first repeatable call.
+	lookups        map[string]reportedLookup // By host name and port.
 	instanceReports
 }
 
@@ -51,6 +52,7 @@ type instance struct {
 	hasAbridgedEntry   bool
 	inFlight, failures int
 	seen, nextTrial    time.Duration
+	testedAt           time.Duration // Zero before its first test.
 	// The unsent successes that were on time.
 	successes int
 	longest   time.Duration

@@ -4,10 +4,12 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"io"
 	"os"
 	"slices"
 	"strconv"
+	"strings"
 	"testing"
 	"time"
 )
@@ -89,6 +91,28 @@ func TestWeightsAreRenewedAndExpire(t *testing.T) {
 			t.Errorf("%v: %q, %v", step, batch, hasCopy)
 		}
 		l.receive(fields{"weights", "pay"})
+	}
+}
+
+func TestLookupsAreSplitAndRepeatedLater(t *testing.T) {
+	l, pay := unconnected()
+	var addresses []string
+	for index := range 65 {
+		addresses = append(addresses, fmt.Sprintf("10.0.0.%d:80", 100+index))
+	}
+	lines := "lookup\tpay\tpay:80\t0\t" + strings.Join(addresses[:64], ",") + "\nlookup\tpay\tpay:80\t1\t10.0.0.164:80\n"
+	for _, step := range []struct {
+		second          time.Duration
+		revision, lines string
+	}{{0, "6", ""}, {1, "7", lines}, {5, "", ""}, {6, "", lines}, {7, "7", lines}} {
+		if step.revision != "" {
+			l.lose("restarted")
+			l.receive(fields{"heartbeat", step.revision})
+		}
+		l.instancesOf(pay).reportLookup("pay:80", addresses, step.second*time.Second)
+		if got := string(l.instancesOf(pay).drain(nil)); got != step.lines {
+			t.Errorf("after %d s: %q", step.second, got)
+		}
 	}
 }
 

@@ -335,9 +335,9 @@ func (l *link) receive(line fields) {
 		if t != nil {
 			t.fallback.follow(line.fallback())
 		}
-	case "weight":
+	case "weight", "out":
 		if t != nil {
-			t.receiveWeight(line)
+			t.receiveGuidance(line)
 		}
 	case "test":
 		if t != nil {

@@ -54,7 +54,8 @@ func (r choiceRepeater[T]) findPlace(isLate bool) (*choice, bool) {
 	if isLate && (r.isTrial || !c.awaitsAnswer()) {
 		return nil, false
 	}
-	other := &choice{caller: c.caller, service: c.service, table: c.table, isOrdered: c.isOrdered, rival: c.instance}
+	other := &choice{caller: c.caller, service: c.service, table: c.table, rival: c.instance}
+	other.isOrdered, other.ignoresOut = c.isOrdered, c.ignoresOut
 	other.offered = slices.Clone(c.offered) // Its admission may outlast the call.
 	return other, other.pick(filter{at: now()})
 }

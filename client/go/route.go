@@ -44,8 +44,8 @@ type Offer struct {
 	Repick func()
 }
 
-// Pick chooses as [Choose] does, and prefers another instance than the call's previous attempt. The context must be
-// derived from that of the guard.
+// Pick chooses as [Choose] does, and prefers another instance than the call's previous attempt. It makes no tests, so a
+// broken instance keeps the few calls that its weight allows. The context must be derived from that of the guard.
 //
 // It never blocks. After [ErrPickPending], pick again when the offer changes or its Repick runs.
 // If all instances reject calls, the error is a [*RejectedError].
@@ -60,7 +60,8 @@ func (r *Route) Pick(ctx context.Context, offer Offer) (*Attempt, error) {
 	case r.rejection != nil:
 		return nil, r.rejection
 	}
-	a := &Attempt{ctx: ctx, isStream: r.stream != nil, choice: choice{caller: r.caller, service: r.service, offered: offer.Instances}}
+	a := &Attempt{ctx: ctx, isStream: r.stream != nil}
+	a.choice = choice{caller: r.caller, service: r.service, offered: offer.Instances, ignoresOut: true}
 	if !r.pick(&a.choice) {
 		if err := ctx.Err(); err != nil {
 			return nil, err

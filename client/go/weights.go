@@ -9,6 +9,7 @@ import (
 
 const (
 	weightsRevision = 5 // The first with `choosing`, `chosen` and `overdue`.
+	testsRevision   = 7 // The first with `lookup`, `testing` and `out`.
 	weightsRenewal  = 5 * time.Second
 	weightsLifetime = 50 * time.Second // The agent pushes changes for a minute.
 	weightsMax      = 100_000
@@ -17,7 +18,7 @@ const (
 // weights is the copy of the agent's guidance for the instances of one service. It never changes.
 type weights struct {
 	instances map[string]guidance // Those that differ from a healthy one.
-	toTest    map[string]bool     // Those that no call has reached since their failures.
+	toTest    map[string]bool     // Those that the agent asks this process to test.
 	guardsAll bool
 	slowAfter time.Duration // Zero if no call is overdue.
 	spread    float64       // The share of calls that ignore all weights but zero.
@@ -27,6 +28,7 @@ type weights struct {
 type guidance struct {
 	weight               float64
 	isFailing, isGuarded bool
+	isOut                bool // A balancer that makes tests uses it only for those, and as a last resort.
 }
 
 var (
@@ -49,6 +51,8 @@ type weightSource interface {
 	requestWeights(at time.Duration, offered int) bool
 	awaitWeights(ctx context.Context, offered int)
 	sendReports(isUrgent bool)
+	// knowsTests returns whether the agent takes `lookup` and `testing`. It needs no lock.
+	knowsTests() bool
 }
 
 // subscription is a tally's request for weights. Changes need the link's mutex.
@@ -101,6 +105,10 @@ func (t *tally) sendReports(isUrgent bool) {
 	}
 }
 
+func (t *tally) knowsTests() bool {
+	return t.link.revision.Load() >= testsRevision
+}
+
 // renewWeights needs the link's mutex, as do the methods below.
 func (t *tally) renewWeights(at time.Duration, offered int64) {
 	s := &t.subscription
@@ -117,13 +125,23 @@ func (t *tally) renewWeights(at time.Duration, offered int64) {
 	s.longest.Store(longest)
 }
 
-func (t *tally) receiveWeight(line fields) {
+// receiveGuidance takes a `weight` or an `out`.
+func (t *tally) receiveGuidance(line fields) {
 	s := &t.subscription
 	if s.incoming == nil {
 		s.incoming = map[string]guidance{}
 	}
-	if len(s.incoming) < weightsMax {
-		s.incoming[line.text(2)] = guidance{line.share(3), line.text(4) == "1", line.text(5) == "1"}
+	g, isListed := s.incoming[line.text(2)]
+	if !isListed {
+		g.weight = 1
+	}
+	if line.text(0) == "out" {
+		g.isOut = true
+	} else {
+		g.weight, g.isFailing, g.isGuarded = line.share(3), line.text(4) == "1", line.text(5) == "1"
+	}
+	if isListed || len(s.incoming) < weightsMax {
+		s.incoming[line.text(2)] = g
 	}
 }
 
@@ -151,4 +169,5 @@ func (t *tally) loseWeights() {
 	t.subscription.incoming, t.subscription.toTest = nil, nil
 	t.instances.follow(nil)
 	t.instances.drain(nil)
+	t.instances.forgetLookups()
 }

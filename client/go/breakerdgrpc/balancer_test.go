@@ -121,6 +121,17 @@ func TestPolicyFollowsResolverAndHealthChecks(t *testing.T) {
 	}
 }
 
+func TestServerThatIsOutKeepsItsWeight(t *testing.T) {
+	a, b := startReplica(t), startReplica(t)
+	weights := fmt.Sprintf("out %[1]s %[2]s\ntest %[1]s %[2]s\n%[3]s", service, a.address, equalWeights)
+	agent, client := testkit.Connect(t, testkit.Policy{Revision: 7, Weights: weights})
+	stub, _ := balanced(t, client, "", a, b)
+	awaitAnswerers(t, stub, a, b)
+	if client.Flush(); len(agent.Lines("testing")) > 0 {
+		t.Error(agent.Lines("testing"))
+	}
+}
+
 func TestForcedOpenServerIsNeverCalled(t *testing.T) {
 	a, b := startReplica(t), startReplica(t)
 	agent, client := testkit.Connect(t, testkit.Policy{

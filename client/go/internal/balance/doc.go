@@ -1,2 +1,2 @@
-// Package balance has the parts of the option Balance that need no call: the limit on tests, and the check of a dialer.
+// Package balance checks the dialer of a transport with the option Balance.
 package balance
