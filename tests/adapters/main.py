@@ -10,6 +10,7 @@ from contextlib import AsyncExitStack
 from dataclasses import dataclass
 from pathlib import Path
 
+import broken
 import healthy
 import known
 import sick
@@ -19,7 +20,7 @@ from known import Result
 from stage import Stage
 from trial import Case, Trial
 
-CASES = [*healthy.cases(), *sick.cases()]
+CASES = [*healthy.cases(), *sick.cases(), *broken.cases()]
 RUN_TIMEOUT = 180  # Seconds, twice the longest case.
 
 # The gate has each adapter once, and each kind of case and each value of the sick cases' dimensions.
@@ -31,6 +32,7 @@ GATE_CASES = [
     *("sick-pod/500/one-address/serial/h1", "sick-pod/429/four-addresses/serial/h2"),
     *("sick-pod/hangs/four-addresses/overlapping/h2", "sick-pod/refuses/four-addresses/serial/h1"),
     *("sick-pod/silent/four-addresses/serial/h1", "hang-behind-a-small-pool/beside-*", "resets-under-load/one-shot/h1"),
+    *("broken-pod/repaired/*/h1", "broken-pod/removed"),
 ]
 
 
@@ -74,14 +76,14 @@ async def compare(stage: Stage, run: Run) -> tuple[Result, str]:
 
     if case.needs_balance and not run.adapter.has_balance:
         return Result.CANNOT_RUN, ""
-    trials = [asyncio.create_task(play(mode)) for mode in (run.mode, "plain")]
+    trials = [asyncio.create_task(play(mode)) for mode in ([run.mode] if case.mostly_waits else [run.mode, "plain"])]
     try:
-        guarded, twin = await asyncio.wait_for(asyncio.gather(*trials), RUN_TIMEOUT)
+        played = await asyncio.wait_for(asyncio.gather(*trials), RUN_TIMEOUT)
     except UnsupportedError:
         await asyncio.wait(trials)
         return Result.CANNOT_RUN, ""
-    faults = list(case.judge(guarded, twin))
-    figures = f"lost {len(guarded.lost())} of {len(guarded.calls)}, plain {len(twin.lost())} of {len(twin.calls)}"
+    faults = list(case.judge(played[0], played[-1]))
+    figures = "lost " + ", plain ".join(f"{len(each.lost())} of {len(each.calls)}" for each in played)
     return Result.FAILS if faults else Result.PASSES, "; ".join([figures, *faults])
 
 
@@ -92,9 +94,12 @@ async def run_all(stage: Stage, runs: list[Run], rows: list[known.Row], jobs: in
     # The trials of an adapter share its caller, and would delay each other.
     names = {run.adapter.name for run in runs}
     room_in_caller = {name: asyncio.Semaphore(max(2, jobs // len(names))) for name in names}
+    room_to_wait = asyncio.Semaphore(2 * jobs)
 
     async def check(run: Run) -> None:
-        async with room_in_caller[run.adapter.name], room:
+        async with AsyncExitStack() as places:
+            for each in [room_to_wait] if run.case.mostly_waits else [room_in_caller[run.adapter.name], room]:
+                await places.enter_async_context(each)
             try:
                 result, details = await compare(stage, run)
             except Exception as error:
@@ -127,7 +132,7 @@ if __name__ == "__main__":
     parser = argparse.ArgumentParser(prog="tests/http-adapters", description=__doc__)
     parser.add_argument("cases", nargs="*", default=["*"], help="patterns such as 'idle/*', or gate")
     parser.add_argument("--adapters", help="comma-separated patterns such as 'okhttp-*,go'")
-    parser.add_argument("--jobs", type=int, default=18, help="the cases that run at once")
+    parser.add_argument("--jobs", type=int, default=18, help="the cases that run at once, besides those that mostly wait")
     parser.add_argument("--built", type=Path, required=True, help=argparse.SUPPRESS)
     parser.add_argument("--programs", type=Path, required=True, help=argparse.SUPPRESS)
     # It warns of each write to a connection that a case has cut.

@@ -3,6 +3,7 @@
 import asyncio
 import socket
 import struct
+from collections import Counter
 from contextlib import suppress
 
 HEADER_BYTES, QUERY_BYTES_MAX = 12, 512
@@ -15,6 +16,7 @@ AUTHORITATIVE_ANSWER = 0x8580
 class Names:
     def __init__(self) -> None:
         self.addresses: dict[str, list[str]] = {}
+        self.lookups: Counter[str] = Counter()
         self._socket = socket.socket(socket.AF_INET, socket.SOCK_DGRAM | socket.SOCK_NONBLOCK)
         self._socket.bind(("127.0.0.1", 53))
         asyncio.get_running_loop().add_reader(self._socket, self._serve)
@@ -31,7 +33,8 @@ class Names:
         while length := query[at]:
             labels.append(query[at + 1 : at + 1 + length].decode().lower())
             at += 1 + length
-        found = self.addresses.get(".".join(labels), []) if query[at + 1 : at + 3] == TYPE_A else []
+        self.lookups[host := ".".join(labels)] += 1
+        found = self.addresses.get(host, []) if query[at + 1 : at + 3] == TYPE_A else []
         header = query[:2] + struct.pack("!5H", AUTHORITATIVE_ANSWER, 1, len(found), 0, 0)
         records = b"".join(RECORD + socket.inet_aton(address) for address in found)
         return header + query[HEADER_BYTES : at + 5] + records

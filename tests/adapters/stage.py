@@ -5,7 +5,6 @@ It must run in network and mount namespaces of its own.
 
 import asyncio
 import itertools
-import json
 import os
 import ssl
 import subprocess
@@ -64,12 +63,15 @@ class Stage:
             yield trial
             await caller.ask("close", client=client)
             if mode != "plain":
-                trial.status = json.loads(await self.breakerctl("status", trial.name))["services"][0]
+                trial.status = await trial.read_status()
         finally:
             service.close()
 
     def publish(self, host: str, addresses: list[str]) -> None:
         self._names.addresses[host] = addresses
+
+    def lookups(self, host: str) -> int:
+        return self._names.lookups[host]
 
     async def breakerctl(self, *arguments: str) -> bytes:
         """Returns its output, or nothing if it fails."""

@@ -2,6 +2,7 @@
 
 import asyncio
 import itertools
+import json
 import time
 from collections import Counter
 from collections.abc import Awaitable, Callable, Iterator, Mapping
@@ -22,6 +23,7 @@ class Call:
     key: str
     phase: str
     upload: int
+    began: float = field(default_factory=time.monotonic)
     answer: str = "unfinished"
     is_served: bool = False
     is_spared: bool = False  # Whether the case itself cuts it short, so that the twin may lose it.
@@ -29,6 +31,7 @@ class Call:
 
 class Operator(Protocol):
     def publish(self, host: str, addresses: list[str]) -> None: ...
+    def lookups(self, host: str) -> int: ...
     async def breakerctl(self, *arguments: str) -> bytes: ...
 
 
@@ -47,11 +50,24 @@ class Trial:
         self.phase = "warm-up"
         self.waiting = self.most_waiting = 0
         self.status: Mapping[str, Any] = {}  # The agent's, of the service at the end.
+        self.unmet: list[str] = []  # What the script has waited for in vain.
         self.is_over = False  # Set for a twin that would only keep waiting for timeouts.
 
     def publish(self, addresses: list[str]) -> None:
         for host in (self._host, f"other-{self._host}"):
             self._operator.publish(host, addresses)
+
+    def lookups(self) -> int:
+        return self._operator.lookups(self._host)
+
+    async def read_status(self) -> Mapping[str, Any]:
+        status: Mapping[str, Any] = json.loads(await self._operator.breakerctl("status", self.name))["services"][0]
+        return status
+
+    async def is_named(self, pod: Pod) -> bool:
+        """Returns whether the agent names the pod as an outlier."""
+        outliers = (await self.read_status())["health"].get("reduced_instances", [])
+        return any(each["instance"] == f"{pod.address}:{self.service.port}" for each in outliers)
 
     async def force_open(self, pod: Pod) -> None:
         await self._operator.breakerctl("force-open", f"{self.name}/{pod.address}:{self.service.port}", "--for=5m")
@@ -122,6 +138,7 @@ class Case:
     layout: Layout = field(default_factory=Layout)
     client: Mapping[str, object] = field(default_factory=dict)  # The options of the caller's `open`.
     needs_balance: bool = False
+    mostly_waits: bool = False  # For the agent. It then runs beside the other cases, and is its own twin.
 
 
 def describe(calls: list[Call]) -> str:
