@@ -22,6 +22,7 @@ export interface AgentOptions extends WaitOptions {
   /**
    * Avoids the sick instances behind a name. Connections are retired as with `guardFetch`. If the name has several
    * addresses, the answer of the agent's or the request's `lookup` is ordered by weight, and Node connects as usual.
+   * A request that tests an avoided address gets a new connection, within the agent's limits.
    * A request through a proxy is only guarded, and the first is logged.
    */
   readonly balance?: boolean | undefined;
@@ -69,8 +70,8 @@ export function guardAgent<A extends Agent>(client: Client, agent: A, options: A
       // Without a protocol, some agents look for `https.request` on the stack, which a wait for the permit has left.
       target.protocol ??= request.protocol;
       exchange.begin();
-      sockets?.route(request, target, permit, service.name, url);
-      add(request, target);
+      if (sockets) sockets.route(request, target, permit, service.name, url, add);
+      else add(request, target);
     };
     const fail = (error: unknown): void => {
       permit.report(CALLERS_ACT);

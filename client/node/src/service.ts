@@ -8,7 +8,7 @@ import type { Answer, Key } from "./cache/fallback";
 import { InnerCalls } from "./call/inner";
 import { Limit, waitForPermit } from "./call/limit";
 import { type Agent, announceRejection, enclosingPermit, Permit, PlainCall } from "./call/permit";
-import { Choice } from "./choose/choice";
+import { Choice, type PickRule } from "./choose/choice";
 import type { State } from "./events";
 import { outcomeOfError, rejectionOf } from "./outcome/errors";
 import {
@@ -135,7 +135,7 @@ export class Service {
     call: (instance: string, call: Call) => T | PromiseLike<T>,
     options?: ChooseOptions<F>,
   ): Promise<T | F> {
-    return this.guardChosen(instances, false, call, options);
+    return this.guardChosen(instances, "any", call, options);
   }
 
   /**
@@ -147,24 +147,20 @@ export class Service {
     call: (instance: string, call: Call) => T | PromiseLike<T>,
     options?: ChooseOptions<F>,
   ): Promise<T | F> {
-    return this.guardChosen(instances, true, call, options);
+    return this.guardChosen(instances, "ordered", call, options);
   }
 
   private guardChosen<T, F>(
     instances: readonly string[],
-    isOrdered: boolean,
+    rule: PickRule,
     call: (instance: string, call: Call) => T | PromiseLike<T>,
     options?: ChooseOptions<F>,
   ): Promise<T | F> {
     if (!Array.isArray(instances) || typeof instances[0] !== "string")
       return Promise.reject(new TypeError(`the instances of ${this.name} must be a non-empty array of strings`));
     if (options?.repeatable === true && enclosingPermit()?.contender?.standing !== "open")
-      return this.guardRepeatable(
-        new Choice(this.agent.balancer(this.name), instances.slice(), isOrdered),
-        call,
-        options,
-      );
-    const choice = new Choice(this.agent.balancer(this.name), instances, isOrdered);
+      return this.guardRepeatable(new Choice(this.agent.balancer(this.name), instances.slice(), rule), call, options);
+    const choice = new Choice(this.agent.balancer(this.name), instances, rule);
     const result = this.guardWithPermit((running) => call(choice.begin(), running), options, undefined, choice);
     choice.releaseList();
     return result;

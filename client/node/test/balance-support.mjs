@@ -68,12 +68,19 @@ export async function startPods(context, protocol, count, agentOptions) {
     fetch: guard({ balance: protocol === "http" || { tls: { ...TLS } } }),
     get: async (path = "", init) => (await site.fetch(`${site.url}/${path}`, init)).text(),
     open: () => site.sockets.filter(({ destroyed }) => !destroyed).length,
-    weigh(values, { spread = 0, slowMs = 0, tests = [] } = {}) {
+    weigh(values, { spread = 0, slowMs = 0, tests = [], out = [] } = {}) {
       const lines = values.map((value, at) => `weight\tpay\t127.0.0.${at + 1}:${site.port}\t${value * 1e6}\t0\t0\n`);
-      lines.push(...tests.map((at) => `test\tpay\t127.0.0.${at + 1}:${site.port}\n`));
+      for (const [verb, pods] of Object.entries({ out, test: tests }))
+        lines.push(...pods.map((at) => `${verb}\tpay\t127.0.0.${at + 1}:${site.port}\n`));
       weights = `${lines.join("")}weights\tpay\t0\t${slowMs * 1000}\t${spread * 1e6}`;
       agent.verbs.choosing();
       return agent.client.flush();
+    },
+    /** Returns the fields of these lines after the service, without ports. */
+    async lines(verb) {
+      await agent.client.flush();
+      const lines = agent.received.filter((line) => line.startsWith(`${verb}\tpay\t`));
+      return lines.map((line) => line.replaceAll(`:${site.port}`, "").split("\t").slice(2).join(" "));
     },
     /** Returns the address and result of each call that was reported for an instance. */
     async chosen() {

@@ -71,6 +71,50 @@ test("shares follow the weights from the first choice on", async (context) => {
   }
 });
 
+test("an instance that is out is the last resort, except in an ordered list", async (context) => {
+  const { pay, lines } = await withWeights(context, `out pay a\nweight pay b 1000 0 0\nweight pay c 0 1 1\n${EQUAL}`);
+  assert.deepEqual(await repeat(200, () => pay.choose(BOTH, echo)), Array(200).fill("b"));
+  assert.equal(await pay.choose(["a", "c"], echo), "a");
+  assert.equal(await pay.chooseInOrder(BOTH, echo), "a");
+  assert.equal(
+    await pay.choose(BOTH, (entry) => (entry === "b" ? refuse(entry) : entry), { ...described, repeatable: true }),
+    "b",
+  );
+  assert.deepEqual(await lines(/^testing/), []);
+});
+
+for (const [kind, weight, options] of [
+  ["a plain", "", {}],
+  ["a repeatable", "", { repeatable: true }],
+  ["a guarded", "weight pay a 1000 1 1\n", {}],
+])
+  test(`${kind} call tests an instance that is out, at most every 5 s`, async (context) => {
+    const { pay, lines } = await withWeights(context, `${weight}out pay a\ntest pay a\n${EQUAL}`, { revision: 7 });
+    const advance = stopClock(context);
+    const together = async () =>
+      (await Promise.all([1, 2, 3].map(() => pay.choose(BOTH, echo, options)))).sort().join("");
+    assert.equal(await together(), "abb");
+    advance(4999);
+    assert.equal(await together(), "bbb");
+    advance(1);
+    assert.equal(await together(), "abb");
+    assert.deepEqual(await lines(/^testing.*/), ["testing pay a", "testing pay a"]);
+  });
+
+test("an ordered list, a retry and a rejected call make no test, and a suspect gets none", async (context) => {
+  const { client, pay, open, push, lines } = await withWeights(context, `test pay a\n${EQUAL}`, { revision: 7 });
+  const ask = (more = "") => (push(`${more}out pay a\ntest pay a\n${EQUAL}`), client.flush());
+  await repeat(20, () => pay.choose(BOTH, echo));
+  await ask();
+  assert.equal(await pay.chooseInOrder(["b", "a"], echo), "b");
+  await pay.choose(["b"], refuse, described);
+  assert.equal(await pay.choose(BOTH, echo), "b");
+  await ask("weight pay b 1000000 0 1\n");
+  open.push("pay/b");
+  assert.equal(await pay.choose(BOTH, echo), "a");
+  assert.deepEqual(await lines(/^testing/), []);
+});
+
 test("spread calls do not avoid a failed instance", async (context) => {
   const { pay } = await withWeights(context, "weights pay 0 0 1000000");
   const chosen = await repeat(50, () => pay.choose(["a", "b"], (entry) => pay.guard(() => refuse(entry), described)));

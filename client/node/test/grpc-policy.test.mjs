@@ -71,6 +71,18 @@ test("calls follow the weights from the first one, and count for their replica",
   assert.equal(await agent.results(20), Array(20).fill("success").join());
 });
 
+test("a replica that is out keeps its weight, and is not tested", async (context) => {
+  const agent = await startAgent(context, { revision: 7 });
+  const { guarded, addresses, connectAll } = await start(context, agent.client);
+  await connectAll();
+  const [out] = addresses;
+  agent.verbs.choosing = () => agent.send(`out\tpay\t${out}\ntest\tpay\t${out}\nweights\tpay\t0\t0\t0`);
+  let calls = 0;
+  await until(async () => orThrow(await guarded()) === out && ++calls === 10);
+  await agent.client.flush();
+  assert.doesNotMatch(agent.received.join(), /testing/);
+});
+
 test("a frozen replica of three takes a third of the unguarded calls, and one guarded call", async (context) => {
   const { guarded, plain, replicas, connectAll } = await start(context, new FakeClient());
   await connectAll();

@@ -3,10 +3,11 @@
 import { performance } from "node:perf_hooks";
 
 import type { Balancer } from "../choose/balancer";
-import { Choice } from "../choose/choice";
+import { Choice, heedsOut, type PickRule } from "../choose/choice";
 import { type CallersFailures, LastFailure } from "../choose/last-failure";
 import { Offer } from "../choose/offer";
 import type { Outcome } from "../outcome/outcome";
+import type { Upstream } from "./upstream";
 
 /** An address with less than this share of the best weight is a clear outlier. One bad call too many is not enough. */
 const OUTLIER_SHARE = 0.25;
@@ -14,14 +15,32 @@ const OUTLIER_SHARE = 0.25;
 const NO_CALLER: CallersFailures = { failed: undefined, next: new LastFailure(0) };
 
 /** Returns any address if all are forced open. */
-export function pickAddress(balancer: Balancer, offered: readonly string[]): string {
-  return new Choice(balancer, offered, false, NO_CALLER).entry;
+export function pickAddress(balancer: Balancer, offered: readonly string[], rule: PickRule = "address"): string {
+  return new Choice(balancer, offered, rule, NO_CALLER).entry;
 }
 
 /** Returns the order in which a connection should try the addresses. */
-export function orderByWeight(balancer: Balancer, offered: readonly string[]): string[] {
+export function orderByWeight(balancer: Balancer, offered: readonly string[], rule: PickRule): string[] {
   const rest = [...offered];
-  return offered.flatMap(() => rest.splice(rest.indexOf(pickAddress(balancer, rest)), 1));
+  return offered.flatMap(() => rest.splice(rest.indexOf(pickAddress(balancer, rest, rule)), 1));
+}
+
+/** Returns an address whose test is due. */
+export function findTest(balancer: Balancer, offered: readonly string[], upstream: Upstream): string | undefined {
+  if (!balancer.isAskedToTest || offered.length < 2) return undefined;
+  // This drops the weights if they have expired.
+  void balancer.feed?.request(offered.length);
+  return offered[balancer.tests?.findDue(offered, upstream.mayTestSuspects, performance.now()) ?? -1];
+}
+
+/** Begins a test if one is due, and returns its address. The call needs a connection of its own. */
+export function takeTest(balancer: Balancer, offered: readonly string[], upstream: Upstream): string | undefined {
+  const address = findTest(balancer, offered, upstream);
+  if (address === undefined) return undefined;
+  const now = performance.now();
+  balancer.tests?.begin(balancer.instances.at([address], 0, now).name, now);
+  upstream.countTest();
+  return address;
 }
 
 /** Reports failed attempts to connect, for those of their addresses that are offered. */
@@ -36,7 +55,12 @@ export function reportAt(balancer: Balancer, offered: readonly string[], failure
 
 /** Starts a call at an address, which may have left the name's answer. */
 export function beginAt(balancer: Balancer, offered: readonly string[], address: string): Choice {
-  const choice = new Choice(balancer, offered.includes(address) ? offered : [...offered, address], false, NO_CALLER);
+  const choice = new Choice(
+    balancer,
+    offered.includes(address) ? offered : [...offered, address],
+    "address",
+    NO_CALLER,
+  );
   void choice.awaitWeights();
   choice.beginAttempt(address);
   return choice;
@@ -72,11 +96,12 @@ export function standingOf(
   balancer: Balancer,
   offered: readonly string[],
   address: string,
+  rule: PickRule = "address",
 ): "usable" | "outlier" | "excluded" {
   const now = performance.now();
-  const { value } = new Offer(balancer, [address], now).weight(0);
+  const { value } = new Offer(balancer, [address], now, heedsOut(rule)).weight(0);
   if (value >= OUTLIER_SHARE) return "usable";
-  const offer = new Offer(balancer, offered, now);
+  const offer = new Offer(balancer, offered, now, heedsOut(rule));
   if (!offered.some((_, index) => value < OUTLIER_SHARE * offer.weight(index).value)) return "usable";
   if (value === 0) return "excluded";
   return balancer.feed?.weights?.spread ? "usable" : "outlier";

@@ -6,7 +6,7 @@ import type { SecureContextOptions } from "node:tls";
 import { type Agent, enclosingPermit, type Permit } from "../call/permit";
 import { Balancer } from "../choose/balancer";
 import { CANCELLED, isFailure, type Outcome, outcomeOfStatus } from "../outcome/outcome";
-import { alternativesAmong, beginAt } from "./addresses";
+import { alternativesAmong, beginAt, takeTest } from "./addresses";
 import type { HttpConnection } from "./connection";
 import type { Dialer, DialingCall } from "./dialer";
 import { OVERTAKEN, type Upstream, upstreamOf } from "./upstream";
@@ -29,8 +29,6 @@ export class BalancedCall implements DialingCall {
   dialer: Dialer | undefined;
   /** Whether the current response has arrived in full. */
   isReceived = false;
-  /** The avoided address that the current request tests. */
-  tested: string | undefined;
   /** Where the current request was sent, or else where it first tried to connect. */
   private address: string | undefined;
   private origin: string;
@@ -90,13 +88,10 @@ export class BalancedCall implements DialingCall {
     return new BalancedCall(this.adapter, permit, this.service, this.firstOrigin, this);
   }
 
-  /** Returns whether the current request is a test, which needs a connection of its own. */
-  planTest(upstream: Upstream, offered: readonly string[]): boolean {
+  /** Returns the address that the current request tests, if any. */
+  takeTest(offered: readonly string[], upstream: Upstream): string | undefined {
     const mayTest = offered.length > 1 && this.hasInstances && !this.isSecond;
-    this.tested = mayTest
-      ? upstream.takeTest(offered, this.balancer().feed?.weights?.toTest, performance.now())
-      : undefined;
-    return this.tested !== undefined;
+    return mayTest ? takeTest(this.balancer(), offered, upstream) : undefined;
   }
 
   accepts(connection: HttpConnection): boolean {

@@ -5,6 +5,7 @@ import { performance } from "node:perf_hooks";
 
 import { property } from "../base/shape";
 import type { Balancer } from "../choose/balancer";
+import type { PickRule } from "../choose/choice";
 import type { Outcome } from "../outcome/outcome";
 import { standingOf } from "./addresses";
 import type { Dialer } from "./dialer";
@@ -57,8 +58,8 @@ export class HttpConnection {
   }
 
   /** Retires it if its address is forced open, or is an outlier. */
-  review(balancer: Balancer, offered: readonly string[], address: string): void {
-    const standing = offered.length > 1 && standingOf(balancer, offered, address);
+  review(balancer: Balancer, offered: readonly string[], address: string, rule?: PickRule): void {
+    const standing = offered.length > 1 && standingOf(balancer, offered, address, rule);
     if (standing === "excluded") this.retire();
     else if (standing === "outlier") this.retireWithinBudget();
   }

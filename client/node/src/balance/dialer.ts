@@ -21,16 +21,16 @@ type Answer = ReadonlyMap<string, dns.LookupAddress>;
 
 /** The call that needs a connection. */
 export interface DialingCall {
-  /** Is called only if there is a choice. */
   balancer(): Balancer;
   /** Returns the addresses that suit it, or all if none does. */
   narrow(addresses: string[]): string[];
   dialing(address: string): void;
-  /** The address to try first, if the name still has it. */
-  readonly tested?: string | undefined;
   /** Whether no request needs the connection, so that it must not keep the process alive. */
   readonly isFurther?: boolean;
 }
+
+/** Returns the address to test, which is tried first if the name still has it. */
+type TestPlan = (offered: readonly string[]) => string | undefined;
 
 export class Dialer {
   /** The addresses of the latest answer that have the family in use. */
@@ -42,7 +42,7 @@ export class Dialer {
     private readonly timeoutMs = CONNECT_TIMEOUT_MS,
   ) {}
 
-  async dial(target: Target, call: DialingCall, upstream: Upstream): Promise<Connected> {
+  async dial(target: Target, call: DialingCall, upstream: Upstream, planTest?: TestPlan): Promise<Connected> {
     let timer: NodeJS.Timeout | undefined;
     const expiry = new Promise<never>((_, reject) => {
       timer = setTimeout(() => {
@@ -51,7 +51,14 @@ export class Dialer {
       if (call.isFurther) timer.unref();
     });
     try {
-      return await this.connect(target, await Promise.race([resolve(target), expiry]), call, upstream, expiry);
+      return await this.connect(
+        target,
+        await Promise.race([resolve(target), expiry]),
+        call,
+        upstream,
+        expiry,
+        planTest,
+      );
     } finally {
       clearTimeout(timer);
     }
@@ -63,6 +70,7 @@ export class Dialer {
     call: DialingCall,
     upstream: Upstream,
     expiry: Promise<never>,
+    planTest: TestPlan | undefined,
   ): Promise<Connected> {
     const balancer = call.balancer.bind(call);
     const [preferred, others] = this.split(answer);
@@ -70,7 +78,7 @@ export class Dialer {
     if (choices > 1) await balancer().feed?.request(choices);
     const busy: Instance[] = [];
     const race = new Race(
-      this.order(call.narrow(preferred), call.isFurther ? [] : others, balancer, call.tested),
+      this.order(call.narrow(preferred), call.isFurther ? [] : others, balancer, planTest?.(preferred)),
       upstream,
       (address, callback) => {
         call.dialing(address);
@@ -89,6 +97,8 @@ export class Dialer {
       for (const instance of busy) instance.inFlight--;
       this.family = winner && answer.get(winner.address)?.family;
       this.offered = winner && others.includes(winner.address) ? others : preferred;
+      if (!isIP(target.hostname))
+        balancer().reports?.reportLookup(authority(target.hostname, portOf(target)), this.offered);
       if (this.offered.length > 1) reportAt(balancer(), this.offered, race.failures);
     }
   }
@@ -138,11 +148,15 @@ function timeoutError({ hostname }: Target, timeoutMs: number): Error {
   });
 }
 
-async function resolve({ hostname, protocol, port }: Target): Promise<Answer> {
+function portOf({ protocol, port }: Target): string {
+  return port || (protocol === "https:" ? "443" : "80");
+}
+
+async function resolve(target: Target): Promise<Answer> {
+  const { hostname } = target;
   const family = isIP(hostname);
   const found = family ? [{ address: hostname, family }] : await lookup(hostname);
-  port ||= protocol === "https:" ? "443" : "80";
-  return new Map(found.map((each) => [authority(each.address, port), each]));
+  return new Map(found.map((each) => [authority(each.address, portOf(target)), each]));
 }
 
 /** Asks as `net.connect` does, so that a replacement of `dns.lookup` applies. */

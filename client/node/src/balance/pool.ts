@@ -26,6 +26,8 @@ interface Member {
   readonly unanswered: Set<BalancedCall>;
   /** A further connection that the client has yet to ask for. */
   unused: UnusedSocket | undefined;
+  /** The address that its only request tests. */
+  tested?: string | undefined;
   connection?: HttpConnection | "dialing" | undefined;
 }
 
@@ -55,8 +57,10 @@ export class OriginPool {
 
   dispatch(call: BalancedCall, options: DispatchOptions, handler: object, mayWait = true): void {
     call.dialer = this.dialer;
-    if (this.upstream && call.planTest(this.upstream, this.dialer.offered)) {
-      const single = this.add(call);
+    this.upstream?.countCall();
+    const tested = this.upstream && call.takeTest(this.dialer.offered, this.upstream);
+    if (tested) {
+      const single = Object.assign(this.add(call), { tested });
       single.client.dispatch(options, handler);
       this.remove(single);
       return;
@@ -164,7 +168,7 @@ export class OriginPool {
     const { user } = latestCall;
     member.connection = "dialing";
     this.further.target = target;
-    this.dialer.dial(target, latestCall, user.upstream).then(
+    this.dialer.dial(target, latestCall, user.upstream, this.planTest.bind(this, member, user.upstream)).then(
       (connected) => {
         const { isMultiplexed } = this.attach(member, connected, user);
         this.mayMultiplex = isMultiplexed;
@@ -176,6 +180,14 @@ export class OriginPool {
         callback(error as Error);
       },
     );
+  }
+
+  /** A new connection with one request can become a test once its addresses and their weights are known. */
+  private planTest(member: Member, upstream: Upstream, offered: readonly string[]): string | undefined {
+    if (member.unanswered.size === 1 && member.unanswered.has(member.latestCall))
+      member.tested ??= member.latestCall.takeTest(offered, upstream);
+    if (member.tested) this.remove(member);
+    return member.tested;
   }
 
   private attach(member: Member, { address, socket }: Connected, user: HttpConnection["user"]): HttpConnection {

@@ -1,22 +1,25 @@
-// The option `balance` of one `http.Agent`. It orders the addresses of a new connection, and closes retired ones.
+// The option `balance` of one `http.Agent`. It orders the addresses of a new connection, makes tests, and closes retired
+// connections.
 //
 // Node gives a free socket to a queued request without asking `keepSocketAlive`. So a retired one is closed at its
 // request's event `close`, which comes first.
 
-import dns, { type LookupAddress } from "node:dns";
+import dns, { type LookupAddress, type LookupOptions } from "node:dns";
 import type { Agent as HttpAgent, ClientRequest, ClientRequestArgs } from "node:http";
-import { type LookupFunction, Socket } from "node:net";
+import { getDefaultAutoSelectFamily, type LookupFunction, Socket, type TcpSocketConnectOpts } from "node:net";
 import { performance } from "node:perf_hooks";
 
 import type { Agent, Permit } from "../call/permit";
 import type { Balancer } from "../choose/balancer";
+import type { PickRule } from "../choose/choice";
 import { beforeResponse } from "../http/responses";
 import { authority, isForProxy } from "../http/target";
 import { outcomeOfTransfer } from "../outcome/errors";
 import { CONNECT, type Outcome, outcomeOfStatus } from "../outcome/outcome";
-import { beginAt, orderByWeight, reportAt } from "./addresses";
+import { beginAt, findTest, orderByWeight, reportAt, takeTest } from "./addresses";
 import { HttpConnection } from "./connection";
-import { upstreamOf } from "./upstream";
+import { evict, freeSocketsOf, withoutFreeSockets } from "./free-sockets";
+import { type Upstream, upstreamOf } from "./upstream";
 
 /** Idle connections are reviewed before a request, but rarely enough to cost a large pool nothing. */
 const REVIEW_MS = 100;
@@ -27,12 +30,15 @@ interface Route {
   readonly origin: string;
   /** Undefined inside the application's own choice, whose entries are the service's instances. */
   readonly balancer: Balancer | undefined;
+  /** Whether its request is being added. A later connection with this route may serve any request. */
+  isCurrent: boolean;
 }
 
-type Options = ClientRequestArgs & { [ROUTE]?: Route };
+type Options = ClientRequestArgs & Pick<TcpSocketConnectOpts, "autoSelectFamily"> & { [ROUTE]?: Route };
 
 interface Dialed {
   readonly connection: HttpConnection;
+  readonly rule: PickRule;
   /** That of its latest request. */
   balancer: Balancer | undefined;
   address: string;
@@ -42,6 +48,8 @@ interface Dialed {
 
 export class AgentSockets {
   private readonly dialed = new WeakMap<Socket, Dialed>();
+  /** The addresses of each origin's latest connection. */
+  private readonly offered = new WeakMap<Upstream, readonly string[]>();
   private reviewedAt = 0;
   private hasWarned = false;
 
@@ -58,8 +66,15 @@ export class AgentSockets {
     };
   }
 
-  /** Follows a request to its connection, and marks its options, which are Node's own copy. */
-  route(request: ClientRequest, options: Options, permit: Permit, service: string, { origin }: URL): void {
+  /** Adds a request, and follows it to its connection. It marks the options, which are Node's own copy. */
+  route(
+    request: ClientRequest,
+    options: Options,
+    permit: Permit,
+    service: string,
+    { origin }: URL,
+    add: (request: ClientRequest, options: Options) => void,
+  ): void {
     const balancer = permit.isInsideChoice ? undefined : this.agent.balancer(service);
     this.reviewIdle();
     request.once("socket", (socket) => {
@@ -67,10 +82,33 @@ export class AgentSockets {
       if (dialed) follow(request, Object.assign(dialed, { balancer }), permit);
       else this.warnOnce();
     });
-    if (!isForProxy(request)) options[ROUTE] = { origin, balancer };
+    const route: Route = { origin, balancer, isCurrent: true };
+    if (!isForProxy(request)) options[ROUTE] = route;
+    if (balancer?.isAskedToTest && options[ROUTE])
+      withoutFreeSockets(this.pool, this.givesWayToTest.bind(this, balancer, origin), add.bind(null, request, options));
+    else add(request, options);
+    route.isCurrent = false;
   }
 
-  private dial({ origin, balancer }: Route, options: Options, create: (options: Options) => unknown): unknown {
+  private givesWayToTest(balancer: Balancer, origin: string, socket: Socket): boolean {
+    const dialed = this.dialed.get(socket);
+    const user = dialed?.rule === "address" ? dialed.connection.user : undefined;
+    if (user?.origin !== origin) return false;
+    return findTest(balancer, this.offered.get(user.upstream) ?? [], user.upstream) !== undefined;
+  }
+
+  private dial(
+    { origin, balancer, isCurrent }: Route,
+    options: Options,
+    create: (options: Options) => unknown,
+  ): unknown {
+    const upstream = upstreamOf(this.agent, origin, performance.now());
+    const hasFallback = triesSeveral(options);
+    // A test must be able to go on to another address.
+    const rule = hasFallback || !(options.localAddress ?? options.lookup) ? "address" : "untested";
+    const test = (offered: readonly string[] = []): string | undefined =>
+      balancer && isCurrent && rule === "address" ? takeTest(balancer, offered, upstream) : undefined;
+    let tested = test(this.offered.get(upstream));
     let answer: LookupAddress[] = [];
     const nameOf = ({ address }: { address: string }): string => authority(address, options.port ?? "");
     const namesOf = (family = answer[0]?.family): string[] => answer.filter((at) => at.family === family).map(nameOf);
@@ -80,14 +118,16 @@ export class AgentSockets {
       const choices = Math.max(...families.map(({ length }) => length));
       if (!balancer || choices < 2) return found;
       await balancer.feed?.request(choices);
-      const names = families.flatMap((family) => orderByWeight(balancer, family));
+      if (hasFallback) tested ??= test(families[0]);
+      const names = [tested, ...families.flatMap((family) => orderByWeight(balancer, family, rule))];
       return found.toSorted((a, b) => names.indexOf(nameOf(a)) - names.indexOf(nameOf(b)));
     };
-    const socket = create({ ...options, lookup: orderedLookup(options.lookup, order) });
+    const lookup = orderedLookup(options.lookup, order);
+    const socket = create(tested && !hasFallback ? withFallback(options, lookup) : { ...options, lookup });
     // A tunnel through a proxy is connected already, or is another socket than this one.
     if (!(socket instanceof Socket) || !socket.connecting) return socket;
-    const dialed: Dialed = { connection: HttpConnection.of(socket), balancer, address: "", offered: [] };
-    dialed.connection.user = { upstream: upstreamOf(this.agent, origin, performance.now()), origin };
+    const dialed: Dialed = { connection: HttpConnection.of(socket), rule, balancer, address: "", offered: [] };
+    dialed.connection.user = { upstream, origin };
     this.dialed.set(socket, dialed);
     const failures = new Map<string, Outcome>();
     const onFailure = (address: string, _port: number, _family: number, error?: Error): void => {
@@ -98,6 +138,9 @@ export class AgentSockets {
       const address = socket.remoteAddress ?? "";
       dialed.address = nameOf({ address });
       dialed.offered = namesOf(answer.find((each) => each.address === address)?.family);
+      if (dialed.offered.length > 0) this.offered.set(upstream, dialed.offered);
+      if (tested) dialed.connection.retire();
+      balancer?.reports?.reportLookup(nameOf({ address: options.host ?? "localhost" }), dialed.offered);
       if (balancer && dialed.offered.length > 1) reportAt(balancer, dialed.offered, failures);
     };
     socket.on("connectionAttemptFailed", onFailure).on("connectionAttemptTimeout", onFailure);
@@ -108,12 +151,9 @@ export class AgentSockets {
     const now = performance.now();
     if (now - this.reviewedAt < REVIEW_MS) return;
     this.reviewedAt = now;
-    // Node accepts agents that are no `http.Agent`.
-    const freeSockets = (this.pool as Partial<HttpAgent>).freeSockets ?? {};
-    for (const socket of Object.values(freeSockets).flatMap((sockets) => sockets ?? [])) {
+    for (const socket of freeSocketsOf(this.pool)) {
       const dialed = this.dialed.get(socket);
-      // Otherwise the agent could use the socket until it has closed.
-      if (dialed && closeIfRetired(dialed)) socket.emit("agentRemove");
+      if (dialed && closeIfRetired(dialed)) evict(socket);
     }
   }
 
@@ -127,6 +167,7 @@ export class AgentSockets {
 /** Reports a request for its address, and judges its connection. Node itself closes that of a call which breaks off. */
 function follow(request: ClientRequest, dialed: Dialed, permit: Permit): void {
   const { connection, balancer } = dialed;
+  connection.user?.upstream.countCall();
   let sentAt = 0;
   const onConnect = (): void => {
     sentAt = performance.now();
@@ -144,10 +185,29 @@ function follow(request: ClientRequest, dialed: Dialed, permit: Permit): void {
   });
 }
 
-function closeIfRetired({ connection, balancer, offered, address }: Dialed): boolean {
+function closeIfRetired({ connection, balancer, offered, address, rule }: Dialed): boolean {
   if (connection.socket.destroyed) return false;
-  if (balancer) connection.review(balancer, offered, address);
+  if (balancer) connection.review(balancer, offered, address, rule);
   return connection.isRetired(performance.now()) && connection.socket.destroy().destroyed;
+}
+
+/** Whether Node goes on to the next address if one does not connect. */
+function triesSeveral({ family, localAddress, autoSelectFamily = getDefaultAutoSelectFamily() }: Options): boolean {
+  return autoSelectFamily && !family && !localAddress;
+}
+
+/** Makes Node try several addresses. It does so only without a family, so that goes to the lookup instead. */
+function withFallback(options: Options, lookup: LookupFunction): Options {
+  const { family, hints = 0 } = options;
+  const question: LookupOptions = family ? { family, hints } : {};
+  return {
+    ...options,
+    family: 0,
+    autoSelectFamily: true,
+    lookup: (name, asked, callback) => {
+      lookup(name, { ...asked, ...question }, callback);
+    },
+  };
 }
 
 /** The application's own lookup may be a security check, so it gets exactly the question that Node asks. */

@@ -21,9 +21,7 @@ const HANG_WITHOUT_BASELINE_MS = 250;
 /** An origin that is in use gets a new connection sooner. */
 const IDLE_MS = 120_000;
 const UPSTREAMS_MAX = 1024;
-/** Of one address. */
-const TEST_INTERVAL_MS = 60_000;
-/** A rare caller must not lose most of its calls to tests. */
+/** Before a test of an address that is not out. A rare caller must not lose most of its calls to tests. */
 const CALLS_BETWEEN_TESTS = 10;
 
 /** An attempt that another one has beaten. */
@@ -48,7 +46,6 @@ export class Upstream {
   /** Of the calls that follow a success on their connection. */
   private badShare = 0;
   private callsSinceTest = 0;
-  private readonly testedAt = new Map<string, number>();
 
   /** Notes the end of a call on a connection that is in use, and returns whether that must be retired. */
   judge(history: History, outcome: Outcome, tookMs: number, now: number): boolean {
@@ -67,15 +64,17 @@ export class Upstream {
     return true;
   }
 
-  /** Counts a call, and returns the address that it should test, if the agent asks for one of those offered. */
-  takeTest(offered: readonly string[], due: ReadonlySet<string> | undefined, now: number): string | undefined {
-    if (++this.callsSinceTest <= CALLS_BETWEEN_TESTS || !due?.size) return undefined;
-    for (const [address, at] of this.testedAt) if (now - at >= TEST_INTERVAL_MS) this.testedAt.delete(address);
-    const address = offered.find((each) => due.has(each) && !this.testedAt.has(each));
-    if (address === undefined) return undefined;
+  countCall(): void {
+    this.callsSinceTest++;
+  }
+
+  countTest(): void {
     this.callsSinceTest = 0;
-    this.testedAt.set(address, now);
-    return address;
+  }
+
+  /** Whether an address that is not out may be tested. */
+  get mayTestSuspects(): boolean {
+    return this.callsSinceTest > CALLS_BETWEEN_TESTS;
   }
 
   /** Without a token, a connection goes only if a new one would probably do better. */

@@ -7,6 +7,7 @@ import { type Instance, InstanceTable } from "./instances";
 import { LastFailure } from "./last-failure";
 import { FULL, type Weight } from "./pick";
 import { InstanceReports } from "./reports";
+import { InstanceTests } from "./tests";
 
 /** So small a weight that an instance gets calls only if no other is usable. */
 const LAST_RESORT = 1e-15;
@@ -23,9 +24,10 @@ export interface Endpoints {
 export class Balancer {
   readonly instances: InstanceTable;
   readonly lastFailure = new LastFailure(1);
-  // A test double has neither.
+  // A test double has none of these.
   readonly feed: WeightFeed | undefined;
   readonly reports: InstanceReports | undefined;
+  readonly tests: InstanceTests | undefined;
 
   constructor(
     readonly service: string,
@@ -36,6 +38,11 @@ export class Balancer {
     if (!channel) return;
     this.feed = new WeightFeed(service, channel);
     this.reports = new InstanceReports(service, channel, this.feed);
+    this.tests = new InstanceTests(service, channel, this.feed, this.instances);
+  }
+
+  get isAskedToTest(): boolean {
+    return (this.feed?.weights?.toTest.size ?? 0) > 0;
   }
 
   receive(line: Fields): void {
@@ -43,10 +50,14 @@ export class Balancer {
     this.reports?.scheduleCheck();
   }
 
-  /** Without the agent's weights, the process judges alone. */
-  weightOf(instance: Instance, now: number): Weight {
+  /** Without the agent's weights, the process judges alone. Only a caller that makes tests heeds `out`. */
+  weightOf(instance: Instance, now: number, heedsOut = false): Weight {
     const weights = this.feed?.weights;
-    if (weights) return weights.byName.get(instance.name) ?? FULL;
+    if (weights) {
+      const given = weights.byName.get(instance.name) ?? FULL;
+      const isOut = heedsOut && weights.out.size > 0 && weights.out.has(instance.name);
+      return isOut ? { ...given, value: Math.min(given.value, LAST_RESORT), isFailing: true } : given;
+    }
     const weight = instance.endpoint ? this.endpoints.weightByBreaker(instance.endpoint) : FULL;
     return instance.isFailing(now) ? { ...weight, value: weight.value * LAST_RESORT, isFailing: true } : weight;
   }

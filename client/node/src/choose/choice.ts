@@ -16,6 +16,16 @@ const FRESH_MS = 1;
 /** These rejections name the endpoint, but its siblings share the pool. */
 const POOL_CODES = ["pool_full", "calls_overdue"];
 
+/**
+ * `any` and `ordered` pick from the application's lists, and `any` makes tests. So does the adapter that picks an
+ * `address`. The others ignore that an instance is out: `untested` is for a balancer that cannot test, such as gRPC's.
+ */
+export type PickRule = "any" | "ordered" | "address" | "untested";
+
+export function heedsOut(rule: PickRule): boolean {
+  return rule === "any" || rule === "address";
+}
+
 export class Choice {
   /** The name of the guard, unless the instance needs its own. An outer guard can make it deeper than the service's. */
   guard: string;
@@ -23,6 +33,7 @@ export class Choice {
   isTrial = false;
   private failedForProcess: Instance | undefined;
   private rejecting: Set<string> | undefined;
+  private wasRejected = false;
   private picked: Picked | undefined;
   private call: InstanceCall | undefined;
   /** The instance of the first attempt, if this is the second. */
@@ -36,10 +47,14 @@ export class Choice {
   constructor(
     private readonly balancer: Balancer,
     private entries: readonly string[],
-    private readonly isOrdered: boolean,
-    private readonly caller = isOrdered ? undefined : followCaller(balancer.service, performance.now()),
+    private readonly rule: PickRule,
+    private readonly caller = rule === "ordered" ? undefined : followCaller(balancer.service, performance.now()),
   ) {
     this.guard = balancer.service;
+  }
+
+  private get isOrdered(): boolean {
+    return this.rule === "ordered";
   }
 
   /** Lets the caller change its list, although the function may start later. */
@@ -49,7 +64,7 @@ export class Choice {
 
   /** Returns the choice of a second attempt, if another instance is usable. */
   another(): Choice | undefined {
-    const other = new Choice(this.balancer, this.entries, this.isOrdered, this.caller);
+    const other = new Choice(this.balancer, this.entries, this.rule, this.caller);
     other.guard = this.guard;
     other.tried = this.call?.instance;
     other.picked = other.pick(performance.now());
@@ -105,7 +120,9 @@ export class Choice {
     const first = this.current();
     if (this.hasEnded) return first.entry;
     const now = performance.now();
-    const { entry, instance } = first.endpoint || now - first.at < FRESH_MS ? first : (this.pick(now, true) ?? first);
+    const { entry, instance } = first.endpoint
+      ? first
+      : (this.takeTest(now, true) ?? (now - first.at < FRESH_MS ? first : this.pick(now, true)) ?? first);
     this.start(instance, now);
     this.isTrial = this.isOrdered && balancer.weightOf(instance, now).isFailing;
     if (first.endpoint && !this.tried) balancer.endpoints.noteEndpointCall?.(balancer.service);
@@ -182,7 +199,8 @@ export class Choice {
     const now = performance.now();
     // If none is usable, the breaker of any instance provides the rejection.
     const any = this.isOrdered ? 0 : Math.floor(Math.random() * this.entries.length);
-    return (this.picked = this.pick(now) ?? new Offer(this.balancer, this.entries, now).at(any));
+    return (this.picked =
+      this.takeTest(now, false) ?? this.pick(now) ?? new Offer(this.balancer, this.entries, now).at(any));
   }
 
   /** Returns whether another instance may avoid the rejection. If not, a later attempt starts afresh. */
@@ -190,6 +208,7 @@ export class Choice {
     const refused = this.picked;
     this.picked = undefined;
     if (refused?.endpoint === service && !POOL_CODES.includes(code) && !this.hasEnded) {
+      this.wasRejected = true;
       (this.rejecting ??= new Set()).add(refused.instance.name);
       this.picked = this.pick(performance.now());
     }
@@ -197,9 +216,22 @@ export class Choice {
     return this.picked !== undefined;
   }
 
+  /** Waits for the service's permit, so that a rejection wastes no test, unless the instance needs its own. */
+  private takeTest(now: number, hasPermit: boolean): Picked | undefined {
+    const { balancer, entries } = this;
+    if (!balancer.isAskedToTest || this.rule !== "any" || this.tried || this.wasRejected) return undefined;
+    // A retry has already lost one attempt.
+    if (this.caller?.failed || this.failedForProcess || balancer.lastFailure.isValid(now)) return undefined;
+    const index = balancer.tests?.findDue(entries, false, now);
+    const tested = index === undefined ? undefined : new Offer(balancer, entries, now).at(index);
+    if (!tested || hasPermit === (tested.endpoint !== undefined)) return undefined;
+    balancer.tests?.begin(tested.instance.name, now);
+    return tested;
+  }
+
   private pick(now: number, hasPermit = false): Picked | undefined {
     const { balancer, caller } = this;
-    const offer = new Offer(balancer, this.entries, now, this.rejecting, hasPermit);
+    const offer = new Offer(balancer, this.entries, now, heedsOut(this.rule), this.rejecting, hasPermit);
     if (this.tried) {
       const others = offer.alternativesTo(this.tried);
       const other = this.isOrdered ? pickInOrder(others) : pickAny(others, false);

@@ -19,6 +19,9 @@ export interface ChoiceChannel {
   subscribeToWeights(line: string): void;
   /** Appends a line about an instance. Returns the session that gets it, or zero if it is dropped. */
   appendChoice(line: string): number;
+  /** Tells the agent at once that a test begins. */
+  announceTest(service: string, instance: string): void;
+  reportLookup(service: string, name: string, instances: readonly string[]): void;
   /** Lists the service in the next batch. */
   noteChange(service: string): void;
   flush(): Promise<boolean>;
@@ -26,7 +29,9 @@ export interface ChoiceChannel {
 
 export interface Weights {
   readonly byName: ReadonlyMap<string, Weight>;
-  /** The instances that no call has reached since their failures. */
+  /** The instances that only get tests, unless no other is usable. */
+  readonly out: ReadonlySet<string>;
+  /** The instances that this process is asked to test. */
   readonly toTest: ReadonlySet<string>;
   readonly guardsAll: boolean;
   readonly slowMs: number;
@@ -36,6 +41,7 @@ export interface Weights {
 export class WeightFeed {
   private latest: Weights | undefined;
   private incoming = new Map<string, Weight>();
+  private incomingOut = new Set<string>();
   private incomingTests = new Set<string>();
   private answering: Promise<void> | undefined;
   private session = 0;
@@ -65,15 +71,18 @@ export class WeightFeed {
       const [guardsAll, slowAfter, spread] = fields;
       this.latest = {
         byName: this.incoming,
+        out: this.incomingOut,
         toTest: this.incomingTests,
         guardsAll: guardsAll === "1",
         slowMs: parseMs(slowAfter) || Infinity,
         spread: Number(spread) / ALL_CALLS,
       };
       this.incoming = new Map();
+      this.incomingOut = new Set();
       this.incomingTests = new Set();
-    } else if (verb === "test") {
-      if (this.incomingTests.size < WEIGHTS_MAX) this.incomingTests.add(fields[0] ?? "");
+    } else if (verb === "out" || verb === "test") {
+      const names = verb === "out" ? this.incomingOut : this.incomingTests;
+      if (names.size < WEIGHTS_MAX) names.add(fields[0] ?? "");
     } else if (this.incoming.size < WEIGHTS_MAX) {
       const [name = "", weight, failing, guarded] = fields;
       this.incoming.set(name, {
@@ -97,6 +106,7 @@ export class WeightFeed {
     if (begins) {
       [this.session, this.latest] = [channel.choiceSession, undefined];
       this.incoming.clear();
+      this.incomingOut.clear();
       this.incomingTests.clear();
       const answering = channel.flush().then(() => {
         if (this.answering === answering) this.answering = undefined;

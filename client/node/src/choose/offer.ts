@@ -19,6 +19,7 @@ export class Offer implements Candidates {
     private readonly balancer: Balancer,
     private readonly entries: readonly string[],
     private readonly now: number,
+    private readonly heedsOut = true,
     private excluded?: ReadonlySet<string>,
     private readonly excludesGuarded = false,
   ) {
@@ -71,6 +72,6 @@ export class Offer implements Candidates {
     const { balancer, now } = this;
     if (this.excluded?.has(instance.name) || (this.excludesGuarded && balancer.guardOf(instance, now)))
       return REJECTING;
-    return balancer.weightOf(instance, now);
+    return balancer.weightOf(instance, now, this.heedsOut);
   }
 }

@@ -1,4 +1,4 @@
-// Tells the agent how the calls to one service's instances end, and which are overdue.
+// Tells the agent how the calls to one service's instances end, which are overdue, and which instances a name has.
 
 import { performance } from "node:perf_hooks";
 
@@ -6,6 +6,7 @@ import { outcomeFields } from "../base/protocol";
 import { setTimeout } from "../base/timers";
 import { CANCELLED, type Outcome, SUCCESS, withStatusKind } from "../outcome/outcome";
 import type { ChoiceChannel, WeightFeed } from "./feed";
+import { nameOf } from "./instance-name";
 import { type Instance, INSTANCES_MAX } from "./instances";
 
 const CHECK_MS = 25;
@@ -61,6 +62,11 @@ export class InstanceReports {
     this.unwatch(call);
     if (isOvertaken && call.overdueIn !== this.channel.choiceSession) this.reportOverdue(call);
     if (call.overdueIn === this.channel.choiceSession) this.report(call, CANCELLED, now);
+  }
+
+  /** Reports a DNS answer, with the addresses of the family in use. */
+  reportLookup(name: string, addresses: readonly string[]): void {
+    if (addresses.length > 0) this.channel.reportLookup(this.service, name, addresses.map(nameOf));
   }
 
   appendSuccesses(): void {

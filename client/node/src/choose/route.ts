@@ -65,7 +65,7 @@ export class Route {
   pick(ready: ReadyInstances): RoutedAttempt | undefined {
     if (this.isPending) return undefined;
     for (const attempt of this.attempts) if (attempt.outcome || !attempt.isSent) this.report(attempt);
-    const choice = new Choice(this.agent.balancer(this.service), ready.entries, false, { ...this.caller });
+    const choice = new Choice(this.agent.balancer(this.service), ready.entries, "untested", { ...this.caller });
     const weights = choice.awaitWeights();
     if (weights && !this.hasAwaitedWeights) {
       this.hasAwaitedWeights = true;

@@ -40,6 +40,7 @@ import { acquireWithin } from "../wait/wait";
 import { type Batch, emptyBatch } from "./batch";
 import { Connection, type Listener, NOT_RESPONDING } from "./connection";
 import { History } from "./history";
+import { Lookups } from "./lookups";
 import { Questions } from "./questions";
 import { ServedNames } from "./served";
 import { type Outbox, type Report, Tally } from "./tally";
@@ -66,6 +67,8 @@ const SCOPE_REVISION = 5;
 const SERVES_REVISION = 5;
 /** The first revision with `repeated`. */
 const REPEAT_REVISION = 6;
+/** The first revision with `testing` and `lookup`. */
+const TEST_REVISION = 7;
 const NOT_GRANTED = "the agent did not grant a permit in time";
 const POOL_WAIT_MS = 50;
 const UNCONFIRMED_FAILURES_MAX = 10;
@@ -82,6 +85,7 @@ export class Link implements Agent, ChoiceChannel, Decider, Endpoints, Listener,
   private readonly connection: Connection;
   private readonly tallies = new Map<string, Tally>();
   private readonly served = new ServedNames();
+  private readonly lookups = new Lookups();
   private batch = emptyBatch();
   private batchTimer: NodeJS.Timeout | undefined;
   private isUrgent = false;
@@ -176,6 +180,18 @@ export class Link implements Agent, ChoiceChannel, Decider, Endpoints, Listener,
     if (!this.choiceSession || this.batch.choices.length >= LINES_MAX) return 0;
     this.batch.choices.push(line);
     return this.choiceSession;
+  }
+
+  announceTest(service: string, instance: string): void {
+    if (this.revision >= TEST_REVISION && this.appendChoice(`testing\t${service}\t${instance}\n`)) this.schedule();
+  }
+
+  reportLookup(service: string, name: string, instances: readonly string[]): void {
+    if (this.lookups.add(service, name, instances)) this.noteChange(service);
+  }
+
+  private dueLookups(): string {
+    return this.revision >= TEST_REVISION ? this.lookups.takeLines() : "";
   }
 
   noteChange(service: string): void {
@@ -418,7 +434,7 @@ export class Link implements Agent, ChoiceChannel, Decider, Endpoints, Listener,
       [tally.use.mode, tally.use.maxConcurrent] = [line[2], Number(line[3] ?? 0)];
       tally.use.service.reserve.adopt([Number(line[4] ?? 0), Number(line[5] ?? 0), Number(line[6] ?? 0)]);
       this.pool.wake();
-    } else if (verb === "weight" || verb === "test" || verb === "weights") {
+    } else if (verb === "weight" || verb === "out" || verb === "test" || verb === "weights") {
       tally?.balancer?.receive(line);
     } else if (verb === "forget" && tally) {
       tally.decision = undefined;
@@ -429,7 +445,9 @@ export class Link implements Agent, ChoiceChannel, Decider, Endpoints, Listener,
       if (this.revision >= 1 && this.events.hasListeners) this.resubscribe();
       this.pool.hasOlderAgent = this.revision < POOL_REVISION;
       this.pool.wake();
-      const reports = this.connection.isWritable && [...this.tallies.values()].map(this.dueReports.bind(this)).join("");
+      const reports =
+        this.connection.isWritable &&
+        [...this.tallies.values()].map(this.dueReports.bind(this)).join("") + this.dueLookups();
       if (reports) this.connection.write(reports);
       this.sendServed();
     } else if (["granted", "rejected", "error", "synced"].includes(verb)) {
@@ -483,6 +501,7 @@ export class Link implements Agent, ChoiceChannel, Decider, Endpoints, Listener,
     [this.hasHeartbeat, this.batch.choices] = [false, []];
     this.connections++;
     this.served.restart();
+    this.lookups.restart();
     for (const tally of this.tallies.values()) {
       tally.decision = undefined;
       tally.lastState = "unknown";
@@ -554,7 +573,7 @@ export class Link implements Agent, ChoiceChannel, Decider, Endpoints, Listener,
   send(): void {
     if (!this.connection.isWritable) return;
     const { counts, reports, lastSuccesses, isBacklog, holds, choices, questions } = this.takeBatch();
-    let lines = holds + counts + choices.join("");
+    let lines = holds + counts + this.dueLookups() + choices.join("");
     for (const [index, { service, outcome, line, isPermit }] of reports.entries()) {
       // Failures from the agent's absence would trip a service that has recovered since.
       const isOutdated = isBacklog && !isPermit && index < (lastSuccesses.get(service) ?? 0);
