@@ -436,6 +436,14 @@ class Client:
         if session := self._session:
             session.report_second_attempt(path, is_late=is_late, has_saved=has_saved)
 
+    def _report_lookup(self, path: str, name: str, addresses: tuple[str, ...]) -> None:
+        if session := self._session:
+            session.report_lookup(path, name, addresses)
+
+    def _report_test(self, path: str, instance: str) -> None:
+        if session := self._session:
+            session.report_test(path, instance)
+
     def _instances_of(self, path: str) -> Instances:
         instances = self._instances.get(path)
         if instances is None:

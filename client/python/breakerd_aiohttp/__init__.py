@@ -11,7 +11,8 @@ established. Each attempt of a retry is a call, so put the middleware last. A re
 
 `BreakerConnector` takes the options of `TCPConnector`, and keeps the wait for a free connection out of the service's latency.
 Its option `balance` retires a connection after a failure, a 429, a timeout or a hang, when its address is an outlier, and after
-about a minute. If the name has several addresses, it orders them by weight. A request through a proxy is only guarded.
+about a minute. If the name has several addresses, it orders them by weight, and tests avoided ones. A request through a proxy
+is only guarded.
 """
 
 from __future__ import annotations

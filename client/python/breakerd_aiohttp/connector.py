@@ -2,13 +2,15 @@
 
 from __future__ import annotations
 
+import functools
 import weakref
-from typing import Any
+from typing import Any, cast
 
 from aiohttp import ClientRequest, DefaultResolver, TCPConnector
 from aiohttp.connector import Connection
 
 from breakerd.balance.balancing import Link, Route
+from breakerd.balance.internals import first_difference
 from breakerd.balance.opening import Opening
 from breakerd.base.hosts import host_name
 from breakerd.http.exchange import sending
@@ -36,13 +38,18 @@ class BreakerConnector(TCPConnector):
         """Returns a connection for the request."""
         if (exchange := _exchange_of(req)) is None:
             return await super().connect(req, *args, **options)
-        connection = await self._usable_connection(exchange, req, *args, **options)
+        exchange.route = self._route(req, exchange)
+        try:
+            connection = await self._usable_connection(exchange, req, *args, **options)
+        finally:
+            exchange.route, exchange.skips_kept_connections = None, False
         exchange.begin_upload()
         return connection
 
     async def _usable_connection(self, exchange: Sending, req: ClientRequest, *args: Any, **options: Any) -> Connection:
         """Returns one that is not retired. A retired one is closed here, where no other call can be using it."""
-        route = self._route(req, exchange)
+        if route := exchange.route:
+            route.plan_test(req.url.raw_host or "", req.url.port or 0, lambda: self._has_room(req))
         while True:
             if route:
                 route.leave()
@@ -56,19 +63,32 @@ class BreakerConnector(TCPConnector):
                 # An unguarded request has opened it.
                 link = self._links[protocol] = Link(route.upstream(req.url.raw_host or "", req.url.port or 0))
             route.reuse(link)
-            if not link.is_retired:
+            if not (link.is_retired or route.tested):
                 return connection
+            # A test replaces one kept connection, because aiohttp's limits do not count idle ones.
             connection.close()
+            exchange.skips_kept_connections = route.tested is not None
+
+    def _has_room(self, request: ClientRequest) -> bool:
+        """Returns whether a new connection would not have to wait."""
+        is_known = not first_difference(self, "_available_connections(key)")
+        return is_known and self._available_connections(request.connection_key) > 0
+
+    def _get(self, key: Any, *args: Any, **options: Any) -> Any:
+        """aiohttp looks for a kept connection here, and has none without a key."""
+        exchange = sending.get()
+        is_skipped = isinstance(exchange, Sending) and exchange.skips_kept_connections
+        return super()._get(cast("Any", None) if is_skipped else key, *args, **options)
 
     async def _create_connection(self, req: ClientRequest, *args: Any, **options: Any) -> Any:
         """aiohttp documents this method for subclasses, and calls it once the limit allows a new connection."""
         if exchange := _exchange_of(req):
             exchange.leave_queue()
-        if not (exchange and (route := self._route(req, exchange))):
+        if not (exchange and (route := exchange.route)):
             return await super()._create_connection(req, *args, **options)
         opening = Opening(route, route.upstream(req.url.raw_host or "", req.url.port or 0))
         outer = ordering.get()
-        ordering.set(lambda answer: _ordered(opening, answer))
+        ordering.set(functools.partial(_ordered, opening))
         try:
             protocol = await super()._create_connection(req, *args, **options)
         except BaseException as error:
@@ -109,6 +129,6 @@ def _exchange_of(request: ClientRequest) -> Sending | None:
     return exchange if isinstance(exchange, Sending) and exchange.request is request else None
 
 
-def _ordered(opening: Opening, answer: Answer) -> Answer:
+def _ordered(opening: Opening, answer: Answer, is_fresh: bool) -> Answer:
     entries = {host_name("", entry["host"], entry["port"]): entry for entry in answer}
-    return [entries[name] for name in opening.order(list(entries))]
+    return [entries[name] for name in opening.order(list(entries), is_fresh=is_fresh)]

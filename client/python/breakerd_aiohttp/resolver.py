@@ -23,29 +23,31 @@ class OrderingResolver(AbstractResolver):
         self.answers: dict[tuple[str, int], tuple[Answer, float]] = {}  # With their expiry, the least recently used first.
 
     async def resolve(self, host: str, port: int = 0, family: socket.AddressFamily = socket.AF_INET) -> Answer:
-        answer = await (
-            self._cached(host, port, family) if self._size_max else self._resolver.resolve(host, port, family=family)
-        )
+        if self._size_max:
+            answer, is_fresh = await self._cached(host, port, family)
+        else:
+            answer, is_fresh = await self._resolver.resolve(host, port, family=family), True
         order = ordering.get()
-        return order(answer) if order and answer else answer
+        return order(answer, is_fresh) if order and answer else answer
 
     async def close(self) -> None:
         """Ends the lookups. The wrapped resolver is its owner's to close."""
         for lookup in self._lookups.values():
             lookup.cancel()
 
-    async def _cached(self, host: str, port: int, family: socket.AddressFamily) -> Answer:
+    async def _cached(self, host: str, port: int, family: socket.AddressFamily) -> tuple[Answer, bool]:
+        """Also returns whether the answer is fresh from the resolver."""
         name = (host, port)
         answer, expiry = self.answers.pop(name, ([], -math.inf))
         if monotonic() < expiry:
             # Connections without weights take turns, as with aiohttp's cache.
             self.answers[name] = (answer[1:] + answer[:1], expiry)
-            return self.answers[name][0]
+            return self.answers[name][0], False
         if name not in self._lookups:
             self._lookups[name] = asyncio.ensure_future(self._resolver.resolve(host, port, family=family))
             self._lookups[name].add_done_callback(lambda _: self._keep(name))
         # Other requests may wait for the same lookup.
-        return await asyncio.shield(self._lookups[name])
+        return await asyncio.shield(self._lookups[name]), True
 
     def _keep(self, name: tuple[str, int]) -> None:
         lookup = self._lookups.pop(name)
@@ -55,4 +57,4 @@ class OrderingResolver(AbstractResolver):
             del self.answers[next(iter(self.answers))]
 
 
-ordering: ContextVar[Callable[[Answer], Answer] | None] = ContextVar("breakerd_ordering", default=None)
+ordering: ContextVar[Callable[[Answer, bool], Answer] | None] = ContextVar("breakerd_ordering", default=None)

@@ -14,6 +14,7 @@ from aiohttp.connector import Connection
 from yarl import URL
 
 import breakerd
+from breakerd.balance.balancing import Route
 from breakerd.call.answers import within
 from breakerd.call.downloads import Progress
 from breakerd.http.exchange import Exchange, sending
@@ -31,6 +32,8 @@ class Sending(Exchange):
         super().__init__(permit, request)
         self.client = client
         self.request: ClientRequest | None = request  # None once it is sent, because a connection keeps its first context.
+        self.route: Route | None = None  # With `balance`, until the request has its connection.
+        self.skips_kept_connections = False
         self.has_lost_connection = self._is_cut_off = False
         self._has_source, length = _has_source(request), request.headers.get("Content-Length", "")
         self._is_timed = not (self._has_source or (length.isdecimal() and int(length) > TIMED_UPLOAD_MAX))

@@ -55,10 +55,9 @@ class AsyncDialer(Dialer):
                     await stream.aclose()
 
     async def _resolve(self) -> Dial:
-        timeout = self._timeouts.get("connect")
-        with as_in_httpcore(self._core), anyio.fail_after(timeout):
+        with as_in_httpcore(self._core), anyio.fail_after(self._timeouts.get("connect")):
             answer = _literal(*self._name) or await anyio.getaddrinfo(*self._name, type=socket.SOCK_STREAM)
-            return Dial(self._route, self._route.upstream(*self._name), answer, timeout)
+            return self._dial_for(answer)
 
     async def _attempt(self, dial: Dial, backend: _Backend, race: anyio.CancelScope) -> None:
         """Stores an error instead of raising it, because the task group would wrap it."""

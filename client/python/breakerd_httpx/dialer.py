@@ -55,6 +55,11 @@ class Dialer:
     def _has_default_backend(self) -> bool:
         raise NotImplementedError
 
+    def _dial_for(self, answer: list[Any]) -> Dial:
+        dial = Dial(self._route, self._route.upstream(*self._name), answer, self._timeouts.get("connect"))
+        dial.take_test(self._connection._usage.reserve)
+        return dial
+
     def _backoffs(self) -> Iterator[float]:
         """Yields httpcore's seconds before each of the transport's `retries`."""
         return (retry and 2**retry / 4 for retry in range(self._connection._retries))
@@ -80,7 +85,7 @@ class SyncDialer(Dialer):
     def _dial(self) -> tuple[Any, Link]:
         with as_in_httpcore(self._core):
             answer = socket.getaddrinfo(*self._name, 0, socket.SOCK_STREAM)
-            dial = Dial(self._route, self._route.upstream(*self._name), answer, self._timeouts.get("connect"))
+            dial = self._dial_for(answer)
         return dial.run(self._connect_to, self._errors)
 
     def _connect_to(self, address: Address, limits: Limits) -> Any:

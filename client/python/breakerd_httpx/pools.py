@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import functools
+import math
 from contextlib import suppress
 from operator import attrgetter
 from typing import Any
@@ -93,9 +94,13 @@ class _Pool(Mixin):  # type: ignore[misc]
     def _plan_test(self, request: Any) -> bool:
         """Marks a request that tests an avoided address, and returns whether it does."""
         route, origin = routing.get(), request.url.origin
-        if is_test := route is not None and route.plan_test(origin.host.decode("ascii"), origin.port):
+        if is_test := route is not None and route.plan_test(origin.host.decode("ascii"), origin.port, self._has_room_for_test):
             self._has_detours, request.extensions = True, {**request.extensions, TEST: True}
         return is_test
+
+    def _has_room_for_test(self) -> bool:
+        """Like a detour that accepts no open connection."""
+        return self._has_room_for(Detour(None, set(), math.inf))
 
     def _has_room_for(self, detour: Detour) -> bool:
         with self._optional_thread_lock:

@@ -33,7 +33,8 @@ class Usage:
         if route and link:
             route.reuse(link)
         with self._lock:
-            if not self.takes_calls() or (is_open and connection not in self.pool.connections):
+            is_taken = self.is_reserved and bool(self.calls)
+            if is_taken or not self.takes_calls() or (is_open and connection not in self.pool.connections):
                 if route:
                     route.leave()
                 raise self.core.ConnectionNotAvailable
@@ -43,6 +44,12 @@ class Usage:
             self.link = self.link or Link(route.upstream(self.host, self.port))
             route.use(self.link)
         return call
+
+    def reserve(self) -> bool:
+        """Keeps the connection for the call that opens it, unless others already wait for it."""
+        with self._lock:
+            self.is_reserved = len(self.calls) == 1
+            return self.is_reserved
 
     def opened(self, link: Link | None) -> None:
         """Attributes the calls that have waited for the connection."""

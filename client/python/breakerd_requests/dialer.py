@@ -59,6 +59,7 @@ class Dialer(HTTPConnection):
         with self._as_in_urllib3():
             answer = socket.getaddrinfo(self._dns_host.strip("[]"), self.port, sockets.allowed_gai_family(), socket.SOCK_STREAM)
             dial = Dial(route, route.upstream(self.host, self.port), answer, self.timeout)
+        dial.take_test()
         _, self._breakerd_link = dial.run(self._connect_to, (OSError, exceptions.NewConnectionError, exceptions.TimeoutError))
         self.sock.settimeout(self.timeout)
         route.use(self._breakerd_link)

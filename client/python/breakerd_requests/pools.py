@@ -60,7 +60,9 @@ class _Pool(urllib3.HTTPConnectionPool):
 
     def _assign_call(self, connection: Any, route: Route) -> None:
         link = _link_of(connection)
-        is_test = (link is None or link.address is not None) and route.plan_test(self.host, self.port)
+        is_test = route.plan_test(
+            self.host, self.port, lambda: (link is not None or connection.is_closed) and has_default_dialer(self, connection)
+        )
         if link:
             route.reuse(link)
             if route.detour.accepts(link) if route.detour else not (link.is_retired or is_test):

@@ -19,6 +19,7 @@ from breakerd_aiohttp import BreakerConnector, BreakerMiddleware
 
 from .pods import IPS, A, B, C, Pods, tls_context
 from .stage import PATIENCE, Stage
+from .test_address_tests import weights_for
 
 REFUSING = "127.0.0.5"
 LAST_CHUNK = b"\r\n0\r\n\r\n"
@@ -289,3 +290,57 @@ class Balancing(AiohttpStage):
         self.assertLess(ips.count(ips[0]), 5)
         client.flush()
         await self.until(lambda: f"{ips[0]}:{self.pods.port}" in str(agent.ask("status", self.name)))
+
+
+class AddressTests(AiohttpStage):
+    def setUp(self):
+        super().setUp()
+        self.fake._report_test, self.fake._report_lookup = self.tests, self.lookups = mock.Mock(), mock.Mock()
+        self.pods.answer = [A, B]
+        self.ask_for_test()
+
+    def ask_for_test(self, *ips, out=(B, REFUSING)):
+        self.fake._weights = weights_for(self.pods.port, out=out, to_test=ips)
+
+    async def test_a_test_replaces_one_of_several_idle_connections(self):
+        http = self.caller(limit=3)
+        await asyncio.gather(*(self.get(http) for _ in range(3)))
+        self.ask_for_test(B)
+        self.assertEqual(await self.seen("ip", http, *["200"] * 8), [B] + [A] * 7)
+        self.tests.assert_called_once_with(self.name, f"{B}:{self.pods.port}")
+        self.assertEqual(self.pods.accepted, [A, A, A, B])
+        await self.until(lambda: len(self.pods.open) == 2)
+
+    async def test_the_first_connection_can_be_a_test(self):
+        self.ask_for_test(B)
+        self.assertEqual(await self.seen("ip", self.caller(), *["200"] * 3), [B, A, A])
+
+    async def test_an_address_that_is_not_out_is_tested_after_ten_calls(self):
+        await self.get(http := self.caller())
+        self.ask_for_test(B, out=())
+        self.assertEqual(await self.seen("ip", http, *["200"] * 11), [A] * 10 + [B])
+
+    async def test_a_full_pool_leaves_the_test_to_others(self):
+        http = self.caller(limit=1)
+        async with http.get("stall") as busy:
+            self.ask_for_test(B)
+            queued = asyncio.ensure_future(self.get(http))
+            await self.until(lambda: self.pods.held and http.connector._waiters)
+            self.pods.release()
+            await busy.read()
+        self.assertEqual(((await queued)["ip"], self.tests.called), (A, False))
+
+    async def test_a_refused_test_is_reported_and_loses_no_call(self):
+        self.pods.answer = [A, REFUSING]
+        await self.get(http := self.caller())
+        self.ask_for_test(REFUSING)
+        self.assertEqual(await self.seen("ip", http, "200"), [A])
+        self.assertEqual(self.fake._instances_of(self.name).get(f"{REFUSING}:{self.pods.port}").failures, 1)
+
+    async def test_an_answer_is_reported_unless_it_is_from_the_cache(self):
+        self.pods.answer = [A]
+        await self.get(http := self.caller(force_close=True))
+        self.lookups.assert_called_with(self.name, self.name, (f"{A}:{self.pods.port}",))
+        self.lookups.reset_mock()
+        await self.get(http)
+        self.lookups.assert_not_called()

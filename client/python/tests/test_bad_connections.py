@@ -24,7 +24,7 @@ class SharedCases(unittest.TestCase):
         self.assertTrue(scenarios)
         for scenario in scenarios:
             with self.subTest(scenario["name"]), mock.patch.object(upstreams, "monotonic", return_value=0) as clock:
-                upstream, named = upstreams.Upstream(), {}
+                upstream, named = upstreams.Upstream("api.test", 443), {}
                 for step in scenario["steps"]:
                     clock.return_value, retired = max(clock.return_value, step.get("at_ms", 0) / 1e3), 0
                     for _ in range(step.get("times", 1)):

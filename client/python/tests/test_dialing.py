@@ -162,7 +162,7 @@ class Adapters(Addresses, PodStage):
     def test_simultaneous_connections_spread(self):
         route = mock.Mock(trail=None, detour=None, weighing=functools.partial(Weighing, self.fake, "api"))
         answer = [(socket.AF_INET6, 0, 0, "", (ip, 80, 0, 0)) for ip in ("::2", "::3")]
-        dials = [dialing.Dial(route, upstreams.Upstream(), answer, None) for _ in range(20)]
+        dials = [dialing.Dial(route, upstreams.Upstream("api.test", 80), answer, None) for _ in range(20)]
         self.assertEqual([dial.begin().name for dial in dials].count("[::2]:80"), 10)
 
     def test_own_pools_and_backends_only_have_their_connections_retired(self):

@@ -120,12 +120,12 @@ class Adapters(PodStage):
     def test_tokens_return_with_time(self):
         self.patch(upstreams, monotonic=lambda: now)
         now = 0
-        upstream = upstreams.Upstream()
+        upstream = upstreams.Upstream("api.test", 443)
         for now, tokens in ((0, 10), (1, 3), (100, 10)):
             self.assertEqual(sum(upstream.spend_token() for _ in range(20)), tokens, now)
 
     def test_a_hang_is_twice_the_slowest_recent_success(self):
-        upstream = upstreams.Upstream()
+        upstream = upstreams.Upstream("api.test", 443)
         for success_us, hang_us in ((0, 250_000), (1_000, 50_000), (400_000, 800_000)):
             upstream.note_success(success_us)
             self.assertEqual((upstream.is_hang(hang_us - 1), upstream.is_hang(hang_us)), (False, True))

@@ -14,7 +14,7 @@ class Sequential(unittest.TestCase):
     """Each address is a tuple of the seconds for TCP and TLS, or None if it refuses. Addresses are tried in order."""
 
     def setUp(self):
-        self.now, self.upstream = 0, upstreams.Upstream()
+        self.now, self.upstream = 0, upstreams.Upstream("api.test", 443)
         patch = mock.patch.object(dialing, "monotonic", lambda: self.now)
         patch.start()
         self.addCleanup(patch.stop)
@@ -45,7 +45,7 @@ class Sequential(unittest.TestCase):
         for timeout, count, ipv6, *pair in itertools.product((2, 30, None), (1, 2, 8), ([], [None]), handshakes, handshakes):
             if max(pair) < (timeout or SILENT):
                 with self.subTest(timeout=timeout, count=count, ipv6=ipv6, handshakes=pair):
-                    self.upstream = upstreams.Upstream()
+                    self.upstream = upstreams.Upstream("api.test", 443)
                     first, second = (self.dial(timeout, [(0.001, each)] * count, ipv6) for each in pair)
                     self.assertEqual((first[0], second[0]), (True, True))
                     self.assertLessEqual(second[1], 2)

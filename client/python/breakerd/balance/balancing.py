@@ -8,6 +8,7 @@ from __future__ import annotations
 import copy
 import math
 import random
+from collections.abc import Callable
 from contextvars import ContextVar
 from time import monotonic
 from typing import Any, NamedTuple
@@ -86,6 +87,7 @@ class Route:
         self._client, self._exchange = client, exchange
         self.has_pool = False  # Whether the adapter has seen the request's pool.
         self.tested: str | None = None  # The avoided address that the request tests.
+        self._sendings = 0  # urllib3 sends its retries on the same route.
         self._scope = attempt_scope.get()
 
     def __enter__(self) -> Route:
@@ -106,12 +108,31 @@ class Route:
         service = self._exchange.permit._service() if len(addresses) > 1 else None
         return None if service is None else Weighing(self._client, service.path, addresses)
 
-    def plan_test(self, host: str, port: int) -> bool:
-        """Returns whether the request is a test, which needs a connection of its own."""
-        upstream = None if self.detour else self._client._upstreams.known(host, port)
-        weighing = upstream and self.weighing(upstream.addresses)
-        self.tested = upstream.take_test(weighing.to_test()) if upstream and weighing else None
+    def report_lookup(self, upstream: Upstream, addresses: tuple[str, ...]) -> None:
+        """Tells the agent the addresses of the family in use, unless the host is itself an address."""
+        if addresses != (upstream.name,) and (service := self._exchange.permit._service()):
+            self._client._report_lookup(service.path, upstream.name, addresses)
+
+    def plan_test(self, host: str, port: int, has_room: Callable[[], bool]) -> bool:
+        """Counts the request, and returns whether it is a test. That needs room for a connection of its own at once."""
+        self._sendings, self.tested = self._sendings + 1, None
+        if not self.detour and (upstream := self._client._upstreams.known(host, port)):
+            upstream.calls_since_test += 1
+            self.take_test(upstream, upstream.addresses, has_room)
         return self.tested is not None
+
+    def take_test(self, upstream: Upstream, addresses: tuple[str, ...], has_room: Callable[[], bool] = lambda: True) -> None:
+        """Makes a first attempt the test of one of these addresses, if one is due."""
+        if not (self.tested or self.detour or self._sendings > 1) and (weighing := self.weighing(addresses)):
+            self.tested = weighing.take_test(has_room, includes_suspects=upstream.calls_since_test > CALLS_BETWEEN_TESTS)
+            if self.tested:
+                upstream.calls_since_test = 0
+
+    def link(self, upstream: Upstream, address: str) -> Link:
+        """Returns the state of a new connection. One good call does not show a repair, so a test's is retired."""
+        link = Link(upstream, address)
+        link.is_retired = address == self.tested
+        return link
 
     def reuse(self, link: Link) -> None:
         """Like `use`, for a kept connection. If that is retired afterwards, the call should leave it."""
@@ -184,3 +205,4 @@ class _LinkCall:
 routing: ContextVar[Route | None] = ContextVar("breakerd_route", default=None)
 
 AGE_MIN, AGE_MAX = 50.0, 70.0  # Seconds until new instances get calls. The range spreads the handshakes.
+CALLS_BETWEEN_TESTS = 10  # Unless the address is out. A rare caller must not lose most of its calls to tests.

@@ -71,6 +71,14 @@ class Dial:
         self._previous: Address | None = None
         self._timeout = timeout
         self._until = monotonic() + (math.inf if timeout is None else timeout)
+        family = self._next_family()
+        # With two families, only a connection may show which is in use.
+        if family == upstream.family or all(address.family == family for address in self._answer):
+            route.report_lookup(upstream, self._names(family))
+
+    def take_test(self, has_room: Callable[[], bool] = lambda: True) -> None:
+        """Lets the request test an address of this answer, which may be the process's first."""
+        self._route.take_test(self._upstream, self._names(self._next_family()), has_room)
 
     def run(self, connect: Callable[[Address, Limits], T], errors: tuple[type[Exception], ...]) -> tuple[T, Link]:
         """Tries one address after another. It fails only after an error of each, or an attempt with the whole timeout."""
@@ -150,9 +158,8 @@ class Dial:
         self._end(address, NOT_MADE)
         self._end_all(self._upstream.connect_time)
         self._upstream.family, self._upstream.addresses = address.family, self._names(address.family)
-        link = Link(self._upstream, address.name)
-        link.is_retired = address.name == self._route.tested  # One good call does not show a repair.
-        return link
+        self._route.report_lookup(self._upstream, self._upstream.addresses)
+        return self._route.link(self._upstream, address.name)
 
     def fail(self, address: Address, error: Exception) -> None:
         """Reports a failure of the address, which is no call of the service."""

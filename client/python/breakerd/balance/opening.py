@@ -23,14 +23,21 @@ class Opening:
         self._first: str | None = None
         self._attempt: InstanceCall | None = None
         self._began = 0.0
+        self._is_fresh = False
 
-    def order(self, answer: Sequence[str]) -> list[str]:
-        """Returns the addresses of the family in use by weight, and then the others."""
-        self._answer = answer
-        names = self._names(self._upstream.family) or self._names(_family(answer[0]))
+    def order(self, answer: Sequence[str], *, is_fresh: bool) -> list[str]:
+        """Returns a tested address, those of the family in use by weight, and the others. A cached answer is not fresh."""
+        self._answer, self._is_fresh = answer, is_fresh
+        in_use = self._names(self._upstream.family)
+        names = in_use or self._names(_family(answer[0]))
+        # With two families, only a connection may show which is in use.
+        if is_fresh and (in_use or len(names) == len(answer)):
+            self._route.report_lookup(self._upstream, names)
+        self._route.take_test(self._upstream, names)
         if (weighing := self._route.weighing(names)) is None:
             return list(dict.fromkeys((*names, *answer)))
-        untried, ordered = set(names), []
+        ordered = [name for name in names if name == self._route.tested]
+        untried = set(names).difference(ordered)
         while untried:
             ordered.append(weighing.pick(untried))
             untried.remove(ordered[-1])
@@ -48,7 +55,9 @@ class Opening:
         is_skipped = self._first is not None and self._first != peer and _family(self._first) == _family(peer)
         self._end((FAILURE, "connect", SERVICE) if is_skipped else NOT_MADE)
         self._upstream.family, self._upstream.addresses = _family(peer), self._names(_family(peer))
-        return Link(self._upstream, peer)
+        if self._is_fresh:
+            self._route.report_lookup(self._upstream, self._upstream.addresses)
+        return self._route.link(self._upstream, peer)
 
     def fail(self, error: BaseException) -> None:
         """No address has connected, or the caller no longer waits."""

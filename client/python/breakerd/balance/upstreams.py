@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 import threading
-from collections.abc import Iterable
 from time import monotonic
 
+from ..base.hosts import host_name
 from ..call.attempt_scope import OVERTAKEN
 from ..call.reading import STALL_MIN_US
 from ..outcome.results import ABANDONED, CANCELLED, FAILURE, POOL_TIMEOUT, THROTTLED, TIMEOUT
@@ -14,17 +14,17 @@ from ..outcome.results import ABANDONED, CANCELLED, FAILURE, POOL_TIMEOUT, THROT
 class Upstream:
     """One host name and port. It has no lock, because a finalizer can end a call at any time."""
 
-    def __init__(self) -> None:
+    def __init__(self, host: str, port: int) -> None:
+        self.name = host_name("", host, port)
         self.opened_at = self._refilled_at = monotonic()
         self.family: int | None = None  # The address family that has connected.
         self.addresses: tuple[str, ...] = ()  # Those of that family in the latest answer.
         self.connect_time = 0.0  # The seconds that the latest connection took to open.
         self.next_opening = 0.0  # No further HTTP/2 connection is opened before this.
+        self.calls_since_test = 0
         self._tokens, self._spares = TOKENS_MAX, 0
         self._slowest_us = 0.0  # Of the recent successes.
         self._bad_share = 0.0  # Of the calls that follow a success on their connection.
-        self._calls_since_test = 0
-        self._tested_at: dict[str, float] = {}
 
     def is_bad(self, outcome: int, kind: str | None, took_us: int) -> bool:
         """Returns whether a call speaks against its connection."""
@@ -60,19 +60,6 @@ class Upstream:
         self._spares -= is_granted
         return is_granted
 
-    def take_test(self, due: Iterable[str]) -> str | None:
-        """Counts a call, and returns the address that it should test, if any."""
-        self._calls_since_test += 1
-        if self._calls_since_test <= CALLS_BETWEEN_TESTS:
-            return None
-        for address in due:
-            now, tested_at = monotonic(), self._tested_at
-            if address not in tested_at or now - tested_at[address] >= TEST_INTERVAL:
-                self._calls_since_test = 0
-                self._tested_at = {each: at for each, at in tested_at.items() if now - at < TEST_INTERVAL} | {address: now}
-                return address
-        return None
-
 
 class Upstreams:
     """The names to which connections were opened recently."""
@@ -89,7 +76,7 @@ class Upstreams:
         """Returns the upstream of a new connection, and forgets idle ones."""
         with self._lock:
             known = self._by_name
-            upstream = known[host, port] = known.pop((host, port), Upstream())
+            upstream = known[host, port] = known.pop((host, port), Upstream(host, port))
             now = upstream.opened_at = monotonic()
             while len(known) > UPSTREAMS_MAX or now - next(iter(known.values())).opened_at > IDLE_MAX:
                 del known[next(iter(known))]
@@ -102,7 +89,5 @@ CHANCE_MAX = 0.001  # A run of bad calls that is less likely than this is no acc
 SHARE_WEIGHT = 0.01  # The share covers about a hundred calls.
 DECAY = 0.9  # A slow success is forgotten after some dozens of quick ones.
 HANG_MIN_US = 50_000  # A busy event loop explains a shorter wait.
-TEST_INTERVAL = 60.0  # Seconds between the tests of one address.
-CALLS_BETWEEN_TESTS = 10  # A rare caller must not lose most of its calls to tests.
 IDLE_MAX = 120.0  # Seconds. A name that is in use gets a new connection sooner.
 UPSTREAMS_MAX = 1_024  # Ten times the connections of a default httpx client.

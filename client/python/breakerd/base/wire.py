@@ -135,7 +135,7 @@ def version_of(welcome: bytes, *, has_namespace: bool = False) -> int:
 # Version 7 added abandoned calls and `TELL_WAITING`, version 8 `TELL_FALLBACKS`, version 10 `INTRODUCE`. These are not
 # sent to older agents. Since version 13 the agent can delay a call with `DELAYED`, and since version 15 a kind may be
 # followed by class names.
-VERSION_MIN, VERSION_MAX = 6, 21
+VERSION_MIN, VERSION_MAX = 6, 22
 CLASSES_SINCE, CLASS_SEPARATOR = 15, "\x1f"
 RETRY_AFTER_SINCE, RETRY_AFTER_PREFIX = 16, "retry_after_ms="
 LATE_SINCE, LATE = 17, ("late=1",)  # Replaces the class names of a call that counts only in totals.
@@ -149,6 +149,7 @@ WEIGHTS_SINCE, CHOICE, WEIGHTS_MARKER = 20, b"\xfd\5", b"\xfd"  # A report on in
 REQUESTS_SINCE, CONTINUED = 20, b"\xfd\6"  # An acquire with the progress of its request.
 SERVES_SINCE, SERVES = 20, b"\xfd\7"  # A service that this process handles.
 REPEATS_SINCE, SECOND_ATTEMPT = 21, b"\xfd\x08"  # The second attempt of a repeatable call.
+LOOKUPS_SINCE, LOOKUP, TESTING = 22, b"\xfd\x09", b"\xfd\x0a"  # A DNS answer, and the beginning of a test.
 CALLS_NOTE, ENDED_NOTE = b"\xfe\0", b"\xfe\1"  # The marker and the variant of a note on a request.
 OFF, SHADOW, ENFORCE = range(3)  # Modes of a pool's reserve.
 MAGIC, HELLO_LEN = b"BRKD", 8
@@ -186,3 +187,4 @@ CACHED, DEFAULT, DEGRADED = range(3)  # Kinds of fallback. The last is a functio
 # The agent's limits. `BATCH_MAX` outcomes fit in one message even with the longest names, kinds and class names.
 NAME_MAX, KIND_MAX, BATCH_MAX, UNDER_WAY_MAX, CALL_US_MAX = 200, 64, 64, 1 << 20, 86_400_000_000
 CLASSES_MAX, CLASSES_BYTES_MAX = 32, 700
+ADDRESSES_PER_LOOKUP = 64

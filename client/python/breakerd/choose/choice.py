@@ -34,6 +34,7 @@ class ChoosingClient(WaitingClient, Protocol):
     def service(self, path: str, *, wait: float | None = None) -> Service: ...
     def _instances_of(self, path: str) -> Instances: ...
     def _weights(self, path: str, offered: int) -> tuple[Weights, Subscription | None]: ...
+    def _report_test(self, path: str, instance: str) -> None: ...
 
 
 class Choice(WaitingService):
@@ -75,12 +76,13 @@ class Choice(WaitingService):
         self._refresh()
         skipped: set[str] = set()
         has_target = False
-        while instance := self._picker.pick(lambda instance: instance.name not in skipped):
+        while instance := self._picker.pick_first(lambda instance: instance.name not in skipped):
             self._instance, target = instance, self._target_of(instance)
             if target is self._plain or not target._is_open():
                 has_target = True
                 yield target
             skipped.add(instance.name)
+            self._picker.was_rejected = True
         if not has_target:
             # Its breaker has the reason for the rejection.
             yield self._endpoint(self._instance)
@@ -147,7 +149,7 @@ class Choice(WaitingService):
         before, instance = self._picker.weights, None
         try:
             self._refresh()
-            instance = self._picker.pick(lambda instance: self._target_of(instance) is target)
+            instance = self._picker.pick_first(lambda instance: self._target_of(instance) is target)
             if instance is None and self._picker.weights == before:
                 # The list has changed, so another search might never end.
                 instance = self._instance
@@ -169,6 +171,8 @@ class Choice(WaitingService):
         return self._client.service(_endpoint_path(self.path, instance.name), wait=0)
 
     def _begin(self, permit: Permit) -> Permit:
+        if self._instance is self._picker.tested:
+            self._client._report_test(self.path, self._instance.name)
         permit._observer = InstanceCall(self._siblings, self._instance, self._subscription)
         return permit
 

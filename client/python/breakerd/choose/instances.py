@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+import math
+from collections.abc import Callable, Sequence
 from contextvars import ContextVar
 from time import monotonic
 from typing import NamedTuple
@@ -19,7 +20,7 @@ from .weights import Subscription
 class Instance:
     """One entry of a caller's list."""
 
-    __slots__ = ("calls", "failures", "given", "is_abridged", "name", "used_at")
+    __slots__ = ("calls", "failures", "given", "is_abridged", "name", "tested_at", "used_at")
 
     def __init__(self, given: str) -> None:
         if not isinstance(given, str):
@@ -29,10 +30,20 @@ class Instance:
         self.calls: set[object] = set()  # In flight. Unlike a counter, a set needs no lock.
         self.failures = 0  # In a row.
         self.used_at = monotonic()  # When a call last began or failed.
+        self.tested_at = -math.inf
 
     def is_failing(self) -> bool:
         """Returns whether its calls keep failing, and no trial call is due."""
         return self.failures >= FAILURES_MAX and monotonic() - self.used_at < TRIAL_INTERVAL
+
+    def take_test(self, *, is_out: bool, has_room: Callable[[], bool] = lambda: True) -> bool:
+        """Returns whether the caller gets its next test. The agent repeats a request until it hears of one."""
+        now, previous = monotonic(), self.tested_at
+        is_due = now - previous >= (OUT_TEST_INTERVAL if is_out else TEST_INTERVAL)
+        # Another thread may take it meanwhile.
+        if is_taken := is_due and has_room() and self.tested_at == previous:
+            self.tested_at = now
+        return is_taken
 
 
 class _Failure(NamedTuple):
@@ -184,6 +195,7 @@ _failures: ContextVar[tuple[_Failure, ...]] = ContextVar("breakerd_failed_instan
 
 FAILURES_MAX = 5
 TRIAL_INTERVAL, RETRY_WITHIN, IDLE_MAX, SWEEP_INTERVAL = 5.0, 30.0, 120.0, 10.0  # Seconds.
+TEST_INTERVAL, OUT_TEST_INTERVAL = 60.0, 5.0  # Seconds between an instance's tests. The agent paces one that is out.
 INSTANCES_MAX, GIVEN_MAX = 10_000, 4_096  # The remembered instances of a service, and the characters of each.
 COMPARED_MAX = 64  # The first entries of a list, with which later names are compared. It bounds the cost of a choice.
 REMEMBERED_MAX = 8  # Services whose last failure a caller remembers.

@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterator, Sequence
 
 from ..base import forks
 from .instances import Instance, Instances
-from .weights import Standing, Weights
+from .weights import HEALTHY, Standing, Weights
 
 Filter = Callable[[Instance], bool]
 
@@ -17,6 +17,8 @@ class Picker:
     """Picks for one call, again if an instance rejects it."""
 
     weights: Weights
+    tested: Instance | None = None  # The instance whose test the call has taken.
+    was_rejected = False  # By an instance.
 
     def __init__(self, siblings: Instances, offered: Sequence[str], *, is_ordered: bool) -> None:
         self._siblings, self._offered, self._is_ordered = siblings, offered, is_ordered
@@ -33,20 +35,28 @@ class Picker:
             is_eligible = self._avoiding(instance, is_eligible)
         return self._better_of_two(is_eligible)
 
-    def draws_spread(self) -> bool:
-        """Returns whether to forgo a second attempt, because the healthy instances are full."""
-        return _random.random() < self.weights.spread
+    def pick_first(self, is_eligible: Filter) -> Instance | None:
+        """Like `pick`, for a first attempt. That may test an instance that is out."""
+        return (self._test(is_eligible) if self.weights.to_test else None) or self.pick(is_eligible)
 
     def is_trial(self, instance: Instance) -> bool:
         """Returns whether a call that has just begun tries a failing entry of an ordered list."""
         return self._is_ordered and self.standing(instance).is_failing
 
     def standing(self, instance: Instance) -> Standing:
-        """Returns the agent's judgement, or else that of the process."""
-        standing = self.weights.standings.get(instance.name, HEALTHY)
-        if self.weights.is_local and standing.weight and instance.is_failing():
-            return standing._replace(weight=LAST_RESORT, is_failing=True)
-        return standing
+        """Returns how this call treats an instance."""
+        return standing_of(instance, self.weights, makes_tests=not self._is_ordered)
+
+    def _test(self, is_eligible: Filter) -> Instance | None:
+        # A retry has already lost one attempt.
+        if self._is_ordered or self._avoided or self.was_rejected:
+            return None
+        due = {name for name in self.weights.to_test if self.weights.standings.get(name, HEALTHY).is_out}
+        if due and not self.tested:
+            offered = self._shuffled(lambda instance: instance.name in due and is_eligible(instance))
+            self.tested = next((instance for instance, _ in offered if instance.take_test(is_out=True)), None)
+        # The agent may have asked another process while the call waited for its permit.
+        return self.tested if self.tested and self.tested.name in due and is_eligible(self.tested) else None
 
     def _first(self, is_eligible: Filter) -> Instance | None:
         first = None
@@ -56,7 +66,7 @@ class Picker:
             except IndexError:
                 # Another thread may change the list's length.
                 break
-            weight, is_failing, _ = self.standing(instance)
+            weight, is_failing, _, _ = self.standing(instance)
             if weight and is_eligible(instance):
                 if not is_failing or (not instance.calls and _random.random() < weight):
                     return instance
@@ -101,10 +111,22 @@ class Picker:
                 yield instance, weight
 
 
+def draws_spread(weights: Weights) -> bool:
+    """Returns whether to forgo a second attempt, because the healthy instances are full."""
+    return _random.random() < weights.spread
+
+
+def standing_of(instance: Instance, weights: Weights, *, makes_tests: bool) -> Standing:
+    """Returns the agent's judgement, or else that of the process. Without tests, only calls can show a repair."""
+    standing = weights.standings.get(instance.name, HEALTHY)
+    if (standing.is_out and makes_tests) or (weights.is_local and standing.weight and instance.is_failing()):
+        return standing._replace(weight=min(standing.weight, LAST_RESORT), is_failing=True)
+    return standing
+
+
 # Not the module's generator, whose sequence the application may have seeded.
 _random = random.Random()
 forks.in_child(_random.seed)
 
-HEALTHY = Standing()
 FAR_WORSE = 1 / 4
 LAST_RESORT = 1e-18  # A weight that wins only against its equals.

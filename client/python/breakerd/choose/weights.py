@@ -20,6 +20,7 @@ class Standing(NamedTuple):
     weight: float = 1.0  # Zero if its own breaker rejects all calls.
     is_failing: bool = False  # Whether an ordered list leaves it.
     is_guarded: bool = False  # Whether its calls are guarded under its own name.
+    is_out: bool = False  # Whether a balancer that makes tests calls it only for those.
 
 
 class Weights(NamedTuple):
@@ -30,7 +31,7 @@ class Weights(NamedTuple):
     slow_after: float = 0.0  # Seconds until a call is overdue. Zero means never.
     spread: float = 0.0  # The share of calls that ignore all weights but zero.
     is_local: bool = False  # Whether the process must judge the instances itself.
-    to_test: frozenset[str] = frozenset()  # The instances that no call has reached since their failures.
+    to_test: frozenset[str] = frozenset()  # The instances that the agent asks this process to test.
 
 
 class Subscription:
@@ -100,6 +101,8 @@ class WeightFeed:
             standings, self._arriving = self._arriving, {}
             if subscription := self.subscriptions.get(path):
                 to_test = frozenset(name.removesuffix(TEST_SUFFIX) for name in standings if name.endswith(TEST_SUFFIX))
+                for name in [name.removesuffix(OUT_SUFFIX) for name in standings if name.endswith(OUT_SUFFIX)]:
+                    standings[name] = standings.get(name, HEALTHY)._replace(is_out=True)
                 weights = Weights(standings, bool(guards_all), slow_after_us / 1e6, spread_ppm / ALL_PPM, to_test=to_test)
                 subscription.weights = weights
                 subscription.is_awaited = False
@@ -136,7 +139,8 @@ class WeightFeed:
                 del self.subscriptions[path]
 
 
-TEST_SUFFIX = "\x1ftest"  # Of an entry that asks for a test of its instance.
+HEALTHY = Standing()
+TEST_SUFFIX, OUT_SUFFIX = "\x1ftest", "\x1fout"  # Of entries that ask for a test of an instance, or mark it as out.
 RENEW_AFTER, VALID_FOR, PUSHED_FOR = 5.0, 50.0, 60.0  # Seconds since a subscription was last renewed.
 REVIEW_MIN, REVIEW_MAX = 0.01, 0.04  # Seconds between searches for overdue calls.
 BALANCED_MAX = 4_096  # Services with instances.

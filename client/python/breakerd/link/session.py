@@ -13,6 +13,7 @@ answers are delivered to callbacks, not to threads.
 from __future__ import annotations
 
 import functools
+import itertools
 import os
 import queue
 import socket
@@ -46,6 +47,7 @@ from ..base.wire import (
     LATE_SINCE,
     LOCATE,
     LOCATED,
+    LOOKUPS_SINCE,
     PICK_AGENT,
     POOL_MARKER,
     POOLS_SINCE,
@@ -89,6 +91,7 @@ from ..call.page import (
     open_page,
     taken,
 )
+from ..choose.notes import Notes
 from ..choose.weights import REVIEW_MAX, Subscription, WeightFeed
 from ..outcome.results import ABANDONED, CANCELLED, TIMEOUT
 from ..permit import UNUSED, Call
@@ -170,6 +173,7 @@ class Session:
         # `SimpleQueue.put` is the only reentrant way to wake a thread, which finalizers need.
         self._wake: queue.SimpleQueue[None] = queue.SimpleQueue()
         self._feed = WeightFeed()
+        self._notes = Notes()
         self._read_at = 0.0
         self._version = 0
         self._next_id = 0
@@ -334,6 +338,16 @@ class Session:
         if self._version >= REPEATS_SINCE and not self.is_over and len(self._second_attempts) < SECOND_ATTEMPTS_MAX:
             self._second_attempts.append(SECOND_ATTEMPT + pack("tnn", path, is_late, has_saved))
             self.wake() if self._has_thread else self.tell_at_once()
+
+    def report_lookup(self, path: str, name: str, addresses: Sequence[str]) -> None:
+        """Queues a DNS answer, even before the agent has said hello."""
+        if self._notes.add_lookup(path, name, addresses):
+            self.wake() if self._has_thread else self.tell_at_once()
+
+    def report_test(self, path: str, instance: str) -> None:
+        """Reports that a test begins, before the agent asks another process for it."""
+        self._notes.add_test(path, instance)
+        self.tell_at_once()
 
     def tell_at_once(self, *paths: str) -> None:
         """Reports these services' outcomes now, or leaves that to the reporting thread if the connection stays busy."""
@@ -560,7 +574,7 @@ class Session:
             self._tell_served_names()
             self._start_thread()
             # A full pool sends no request that would wake the thread.
-            if self._accounts.active:
+            if self._accounts.active or self._notes.unsent:
                 self.wake()
         return None
 
@@ -697,6 +711,13 @@ class Session:
             self._served_names_sent += 1
 
     def _tell_choices(self) -> None:
+        if self._notes.unsent and self._version:
+            notes = taken(self._notes.unsent)
+            if self._version >= LOOKUPS_SINCE:
+                for frame in itertools.chain(*notes):
+                    self._send_frame(frame)
+                # They get no reply, and `flush` needs one.
+                self._send(pack("nn", TELL_USED, 0), lambda _: None)
         if self._feed.subscriptions or self._feed.unsent:
             for frame in self._feed.frames(self._fields):
                 self._send_frame(frame)

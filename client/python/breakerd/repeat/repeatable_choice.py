@@ -11,6 +11,7 @@ from ..cache.sharing import CacheScope
 from ..call.answers import Unstarted, awaited, followed
 from ..choose.choice import Choice, value_of
 from ..choose.instances import Instance, InstanceCall
+from ..choose.picker import draws_spread
 from ..fallback import Fallbacks, falling_back, resolved
 from ..outcome.classifier import Classifier, Classify
 from ..permit import Permit
@@ -88,7 +89,7 @@ class RepeatableChoice(Choice):
             return is_usable and not self._target_of(other)._is_open()
 
         self._refresh()
-        instance = None if self._picker.draws_spread() else self._picker.pick(is_eligible)
+        instance = None if draws_spread(self._picker.weights) else self._picker.pick(is_eligible)
         return None if instance is None else (self._target_of(instance), functools.partial(self._call_second, instance))
 
     def _call_second(self, instance: Instance, permit: Permit) -> Any:
