@@ -5,6 +5,7 @@ import breakerd.internal.choose.Instance;
 import breakerd.internal.choose.InstanceReports;
 import breakerd.internal.choose.Offer;
 import breakerd.internal.choose.Offer.Pick;
+import breakerd.internal.choose.ReservedTest;
 import java.util.ArrayList;
 import java.util.HashSet;
 import java.util.List;
@@ -33,6 +34,7 @@ final class Choice {
   private final Balancer balancer;
   private final Balancer.LastFailure ofCaller;
   private final boolean isOrdered;
+  private final boolean makesTests;
   private final int offered;
 
   /** For a second attempt, the first one's instance. Otherwise it is null. */
@@ -43,6 +45,9 @@ final class Choice {
   private Instance failedForCaller;
   private Instance failedForProcess;
   private Pick pick;
+
+  /** Null unless the pick is a test. */
+  private ReservedTest test;
 
   /** Null until the function starts. */
   private InstanceReports.Call call;
@@ -59,6 +64,10 @@ final class Choice {
   private boolean hasEnded;
 
   Choice(Service service, List<String> instances, boolean isOrdered) {
+    this(service, instances, isOrdered, !isOrdered);
+  }
+
+  private Choice(Service service, List<String> instances, boolean isOrdered, boolean makesTests) {
     // The copy of a concurrent list shares its array.
     entries = instances instanceof CopyOnWriteArrayList ? new CopyOnWriteArrayList<>(instances)
         : instances instanceof RandomAccess ? instances : new ArrayList<>(instances);
@@ -68,6 +77,7 @@ final class Choice {
     }
     this.service = service;
     this.isOrdered = isOrdered;
+    this.makesTests = makesTests;
     balancer = service.agent.balancer(service);
     ofCaller = balancer.ofThread.get();
     ofFirst = null;
@@ -78,10 +88,16 @@ final class Choice {
     offered = first.offered;
     service = first.service;
     isOrdered = first.isOrdered;
+    makesTests = first.makesTests;
     balancer = first.balancer;
     ofCaller = first.ofCaller;
     rejecting = new HashSet<>(first.rejecting);
     ofFirst = first.call.instance;
+  }
+
+  /** Returns the choice of a client's own load balancer, which makes no tests. */
+  static Choice ofRoute(Service service, List<String> instances) {
+    return new Choice(service, instances, false, false);
   }
 
   /** Returns the choice of a second attempt. It is null without another healthy instance, or if those may be full. */
@@ -118,7 +134,8 @@ final class Choice {
     synchronized (balancer) {
       if (pick == null) {
         long now = System.nanoTime();
-        pick = pickNext(now, false);
+        test = makesTests && balancer.feed.asksForTest() ? reserveTest(now) : null;
+        pick = test == null ? pickNext(now, false) : test.pick;
         if (pick == null) {
           // The instance's breaker provides the rejection.
           pick = offer(now).at(isOrdered ? 0 : ThreadLocalRandom.current().nextInt(offered));
@@ -133,6 +150,10 @@ final class Choice {
     synchronized (balancer) {
       Instance refused = pick.instance();
       boolean isOwn = pick.isGuarded() && rejected.service().equals(refused.endpoint) && !POOL_CODES.contains(rejected.code());
+      if (test != null && !isOwn) {
+        test.release();
+      }
+      test = null;
       pick = null;
       if (isOwn && !hasEnded) {
         rejecting = rejecting.isEmpty() ? new HashSet<>() : rejecting;
@@ -148,8 +169,12 @@ final class Choice {
   String begin() {
     synchronized (balancer) {
       long now = System.nanoTime();
-      Pick fresh = pick.isGuarded() || now - pick.time() < FRESH_NANOS ? null : pickNext(now, true);
-      pick = fresh == null ? pick : fresh;
+      if (test != null) {
+        test.begin();
+      } else if (!pick.isGuarded() && now - pick.time() >= FRESH_NANOS) {
+        Pick fresh = pickNext(now, true);
+        pick = fresh == null ? pick : fresh;
+      }
       start(pick.instance(), now);
       isTrial = isOrdered && attempt != null && offer(now).weightOf(pick.instance()).isFailing();
     }
@@ -177,7 +202,7 @@ final class Choice {
   /** Returns the next entry with a weight, from a list that repeats this choice's entries by their shares. */
   Optional<String> drawInTurn(List<String> repeated) {
     synchronized (balancer) {
-      Offer offer = new Offer(service.agent, balancer, repeated, rejecting, System.nanoTime());
+      Offer offer = new Offer(service.agent, balancer, repeated, rejecting, makesTests, System.nanoTime());
       return Optional.ofNullable(offer.pickInTurn()).map(Pick::entry);
     }
   }
@@ -277,7 +302,19 @@ final class Choice {
   }
 
   private Offer offer(long now) {
-    return new Offer(service.agent, balancer, entries, rejecting, now);
+    return new Offer(service.agent, balancer, entries, rejecting, makesTests, now);
+  }
+
+  /** A call that follows a failure may be a retry, which has already lost one attempt. */
+  private ReservedTest reserveTest(long now) {
+    takeFailures(now);
+    boolean isFirstTry = ofFirst == null && rejecting.isEmpty() && failedForCaller == null && failedForProcess == null;
+    return isFirstTry ? offer(now).reserveTest(false) : null;
+  }
+
+  private void takeFailures(long now) {
+    failedForCaller = ofCaller.take(now, failedForCaller);
+    failedForProcess = balancer.ofProcess.take(now, failedForProcess);
   }
 
   private Pick pickNext(long now, boolean hasPermit) {
@@ -288,8 +325,7 @@ final class Choice {
     if (ofFirst != null) {
       offer.keepHealthyOtherThan(ofFirst);
     } else if (!isOrdered) {
-      failedForCaller = ofCaller.take(now, failedForCaller);
-      failedForProcess = balancer.ofProcess.take(now, failedForProcess);
+      takeFailures(now);
       offer.avoid(failedForCaller);
       offer.avoid(failedForProcess);
     }

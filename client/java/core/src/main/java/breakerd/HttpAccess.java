@@ -1,5 +1,7 @@
 package breakerd;
 
+import breakerd.internal.choose.Balancer;
+import breakerd.internal.choose.ReservedTest;
 import breakerd.internal.http.CoreAccess;
 import java.util.List;
 import java.util.OptionalDouble;
@@ -74,6 +76,16 @@ final class HttpAccess extends CoreAccess {
   @Override
   public List<String> order(Service service, List<String> instances) {
     return new Weighing(service, instances).order();
+  }
+
+  @Override
+  public Balancer balancer(Service service) {
+    return service.agent.balancer(service);
+  }
+
+  @Override
+  public ReservedTest reserveTest(Service service, List<String> instances, boolean includesSuspects) {
+    return new Weighing(service, instances).reserveTest(includesSuspects);
   }
 
   @Override

@@ -526,7 +526,7 @@ final class Link implements Agent, Connection.Listener {
       case "decision" -> tally.ifPresent(found -> found.follow(Decision.of(line)));
       case "fallback" -> tally.ifPresent(found -> found.fallback.follow(FallbackStore.Rule.of(line)));
       case "limits" -> tally.ifPresent(found -> found.followLimits(Limits.of(line), Reserve.Learned.of(line)));
-      case "weight", "weights" -> tally.ifPresent(found -> found.balancer().receive(line));
+      case "weight", "out", "test", "weights" -> tally.ifPresent(found -> found.balancer().receive(line));
       case "forget" -> tally.ifPresent(Tally::forget);
       case "granted", "rejected", "error", "synced" -> {
         Question question = nextQuestion();

@@ -41,7 +41,7 @@ public final class Route {
 
     private Attempt(String instance, long began) {
       this.instance = instance;
-      choice = new Choice(service, offered == null ? List.of(instance) : offered, false);
+      choice = Choice.ofRoute(service, offered == null ? List.of(instance) : offered);
       choice.beginAt(instance, began);
     }
 
@@ -81,7 +81,7 @@ public final class Route {
    * @throws RejectedException if all instances reject a guarded call. An unguarded one gets any of them
    */
   public synchronized Optional<String> pick(List<String> instances, boolean mayGrow, Runnable repick) {
-    Choice choice = new Choice(service, instances, false);
+    Choice choice = Choice.ofRoute(service, instances);
     return pickWith(choice, () -> choice.draw(last == null ? null : last.instance), instances, mayGrow, repick);
   }
 
@@ -90,7 +90,7 @@ public final class Route {
    * instance loses its turns. Calls in flight and single failures move no calls, so healthy instances keep their shares.
    */
   public synchronized Optional<String> pickInTurn(List<String> entries, Runnable repick) {
-    Choice choice = new Choice(service, entries.stream().distinct().toList(), false);
+    Choice choice = Choice.ofRoute(service, entries.stream().distinct().toList());
     return pickWith(choice, () -> choice.drawInTurn(entries), entries, false, repick);
   }
 

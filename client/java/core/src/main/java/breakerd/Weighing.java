@@ -2,6 +2,7 @@ package breakerd;
 
 import breakerd.internal.choose.Balancer;
 import breakerd.internal.choose.Offer;
+import breakerd.internal.choose.ReservedTest;
 import breakerd.internal.choose.WeightFeed;
 import java.util.ArrayList;
 import java.util.List;
@@ -27,13 +28,20 @@ record Weighing(Service service, List<String> instances) {
     return ordered;
   }
 
-  /** Renews the subscription to the weights, and returns that of an instance if calls should leave it for another. */
+  /** Returns a test that is due, or null. */
+  ReservedTest reserveTest(boolean includesSuspects) {
+    Balancer balancer = subscribed();
+    synchronized (balancer) {
+      return offer(balancer, System.nanoTime()).reserveTest(includesSuspects);
+    }
+  }
+
+  /** Returns the weight of an instance if calls should leave it for another. */
   OptionalDouble outlierWeight(String instance) {
-    Balancer balancer = service.agent.balancer(service);
-    service.agent.requestWeights(balancer.feed, instances.size());
+    Balancer balancer = subscribed();
     synchronized (balancer) {
       long now = System.nanoTime();
-      Offer offer = new Offer(service.agent, balancer, instances, Set.of(), now);
+      Offer offer = offer(balancer, now);
       double weight = offer.weightOf(balancer.instances.of(instance, now)).value();
       WeightFeed.Copy copy = balancer.feed.copy();
       if (weight >= FAR_WORSE || weight > 0 && copy != null && copy.spread() > 0) {
@@ -42,5 +50,16 @@ record Weighing(Service service, List<String> instances) {
       boolean hasBetter = IntStream.range(0, offer.size()).anyMatch(index -> weight < FAR_WORSE * offer.weight(index).value());
       return hasBetter ? OptionalDouble.of(weight) : OptionalDouble.empty();
     }
+  }
+
+  /** Renews the subscription to the weights. */
+  private Balancer subscribed() {
+    Balancer balancer = service.agent.balancer(service);
+    service.agent.requestWeights(balancer.feed, instances.size());
+    return balancer;
+  }
+
+  private Offer offer(Balancer balancer, long now) {
+    return new Offer(service.agent, balancer, instances, Set.of(), true, now);
   }
 }

@@ -2,6 +2,7 @@ package breakerd;
 
 import static breakerd.Conditions.await;
 import static java.util.concurrent.CompletableFuture.completedFuture;
+import static java.util.stream.Collectors.toSet;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertNotEquals;
@@ -18,13 +19,17 @@ import java.nio.file.Path;
 import java.time.Duration;
 import java.util.ArrayList;
 import java.util.List;
+import java.util.Set;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.FutureTask;
 import java.util.concurrent.TimeUnit;
+import java.util.stream.Stream;
 import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.Timeout;
 import org.junit.jupiter.api.io.TempDir;
+import org.junit.jupiter.params.ParameterizedTest;
+import org.junit.jupiter.params.provider.ValueSource;
 
 /** Calls that choose their instance. */
 @Timeout(60)
@@ -163,6 +168,41 @@ class ChoiceTest {
     }
     pay.choose(List.of("a"), ChoiceTest::refuse, ChoiceTest::describe);
     assertEquals("a", pay.choose(List.of("a", "sick"), entry -> entry));
+  }
+
+  @Test
+  void anInstanceThatIsOutIsTheLastResortOfBalancersThatMakeTests() throws IOException {
+    Service pay = connect(7, "out pay a\nweight pay forced 0 0 1\nweights pay 0 0 0");
+    for (int made = 0; made < 20; made++) {
+      assertEquals("b", pay.choose(BOTH, entry -> entry));
+    }
+    assertEquals("a", pay.choose(List.of("a", "forced"), entry -> entry));
+    assertEquals("a", pay.chooseInOrder(BOTH, entry -> entry));
+    Route route = pay.acquire().route();
+    assertEquals(Set.copyOf(BOTH), Stream.generate(() -> route.pick(BOTH, false, () -> {}).get()).limit(100).collect(toSet()));
+    assertEquals(Set.copyOf(BOTH), Stream.generate(() -> route.pickInTurn(BOTH, () -> {}).get()).limit(2).collect(toSet()));
+  }
+
+  @ParameterizedTest
+  @ValueSource(ints = {6, 7})
+  void theFirstChoiceTestsAnInstanceThatIsOutAndTellsAnAgentThatKnowsIt(int revision) throws IOException {
+    Service pay = connect(revision, "out pay a\ntest pay a\ntest pay b\nweights pay 0 0 0");
+    assertEquals(List.of("a", "b", "b"), Stream.generate(() -> pay.choose(BOTH, entry -> entry)).limit(3).toList());
+    client.flush();
+    assertEquals(revision == 7 ? List.of("testing pay a") : List.of(), agent.lines("testing .*"));
+  }
+
+  @Test
+  void orderedRetriedAndRejectedCallsLeaveATestToTheNext() throws IOException {
+    Service pay = connect(7, "out pay a\ntest pay a\nweights pay 0 0 0");
+    assertEquals("b", pay.chooseInOrder(List.of("b", "a"), entry -> entry));
+    pay.choose(List.of("c"), ChoiceTest::refuse, ChoiceTest::describe);
+    assertEquals("b", pay.choose(BOTH, entry -> entry));
+    agent.isOpen = true;
+    assertEquals("failure_rate", pay.choose(BOTH, entry -> entry, ChoiceTest::describe));
+    assertEquals(List.of(), agent.lines("testing .*"));
+    agent.isOpen = false;
+    assertEquals("a", pay.choose(BOTH, entry -> entry));
   }
 
   @Test

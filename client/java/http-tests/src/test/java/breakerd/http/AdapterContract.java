@@ -5,6 +5,7 @@ import static org.junit.jupiter.api.Assertions.assertInstanceOf;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
+import breakerd.BreakerClient;
 import breakerd.FakeBreakerClient;
 import breakerd.RejectedException;
 import breakerd.Service;
@@ -14,7 +15,10 @@ import breakerd.http.Caller.Settings;
 import java.io.IOException;
 import java.net.ConnectException;
 import java.net.InetAddress;
+import java.net.ServerSocket;
+import java.net.Socket;
 import java.nio.charset.StandardCharsets;
+import java.nio.file.Path;
 import java.time.Duration;
 import java.util.ArrayDeque;
 import java.util.ArrayList;
@@ -32,8 +36,10 @@ import org.junit.jupiter.api.DynamicTest;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.TestFactory;
 import org.junit.jupiter.api.Timeout;
+import org.junit.jupiter.api.io.TempDir;
 import org.junit.jupiter.params.ParameterizedTest;
 import org.junit.jupiter.params.provider.EnumSource;
+import org.junit.jupiter.params.provider.ValueSource;
 
 /** What every adapter must do. */
 @Timeout(60)
@@ -45,6 +51,11 @@ abstract class AdapterContract {
   final FakeBreakerClient client = new FakeBreakerClient();
   final ExecutorService threads = Executors.newCachedThreadPool();
   private final Deque<AutoCloseable> opened = new ArrayDeque<>();
+
+  /** The client of new callers. */
+  BreakerClient guarding = client;
+
+  @TempDir Path sockets;
 
   private interface Act {
     String run(Caller caller, Pod pod) throws Exception;
@@ -208,6 +219,113 @@ abstract class AdapterContract {
     assertTrue(pod.connections.size() > 10 && pod.connections.size() <= allowed, pod.connections.toString());
   }
 
+  @Test
+  void firstConnectionTestsAnAddressThatIsOutAndNoOtherGoesThere() throws Exception {
+    List<Pod> pods = pods();
+    Pod out = pods.get(0);
+    WeighingAgent agent = agent(7, out);
+    agent.mark(out, "out", "test");
+    assertEquals(0, failures(callerOf(pods), out.url("/"), 3));
+    for (int process = 0; process < 10; process++) {
+      callerOf(pods).status(out.url("/"));
+    }
+    assertEquals(1, out.requests.size());
+    assertEquals(List.of("testing " + out.service() + " " + out.instance()), agent.lines("testing .*"));
+    String instances = String.join(",", pods.stream().map(Pod::instance).toList());
+    assertEquals("lookup " + out.service() + " " + out.service() + " 0 " + instances, agent.lines("lookup .*").get(0));
+  }
+
+  @Test
+  void testPassesSeveralIdleConnectionsAndLeavesACallInFlightAlone() throws Exception {
+    List<Pod> pods = pods();
+    Pod out = pods.get(0);
+    WeighingAgent agent = agent(7, out);
+    agent.mark(out, "out");
+    Caller caller = callerOf(pods.subList(0, 2));
+    String url = out.url("/stream?text/plain");
+    List<Reply> open = List.of(caller.get(url), caller.get(url), caller.get(url), caller.get(url));
+    pods.get(1).resume.release(open.size());
+    for (Reply reply : open.subList(1, open.size())) {
+      reply.text();
+    }
+    agent.mark(out, "out", "test");
+    assertEquals(0, failures(caller, out.url("/"), 5));
+    assertEquals(1, out.requests.size());
+    assertTrue(open.get(0).text().endsWith("firstsecond"));
+  }
+
+  @ParameterizedTest
+  @ValueSource(ints = {6, 7})
+  void addressThatIsNotOutIsTestedOnceAfterTenCalls(int revision) throws Exception {
+    List<Pod> pods = pods();
+    WeighingAgent agent = agent(revision, pods.get(0));
+    Caller caller = callerOf(pods);
+    String url = pods.get(0).url("/");
+    caller.status(url);
+    Pod suspect = pods.get(inUse(pods) == pods.get(0) ? 1 : 0);
+    agent.mark(suspect, "test");
+    failures(caller, url, 9);
+    assertEquals(0, suspect.requests.size());
+    caller.status(url);
+    assertEquals(1, suspect.requests.size());
+    agent.mark(suspect, "out", "test");
+    failures(caller, url, 15);
+    assertEquals(1, suspect.requests.size());
+    assertEquals(revision == 7 ? 1 : 0, agent.lines("testing .*").size());
+    assertEquals(revision == 6, agent.lines("lookup .*").isEmpty());
+  }
+
+  @ParameterizedTest
+  @ValueSource(booleans = {false, true})
+  void refusedOrSilentTestIsReportedAndItsRequestGoesElsewhere(boolean isSilent) throws Exception {
+    List<Pod> pods = pods();
+    Pod out = pods.get(0);
+    WeighingAgent agent = agent(7, out);
+    agent.mark(out, "out");
+    Caller caller = callerOf(pods);
+    caller.status(out.url("/"));
+    out.close();
+    if (isSilent) {
+      // Linux ignores further handshakes once the backlog is full.
+      keep(new ServerSocket(out.address().getPort(), 1, out.address().getAddress()));
+      keep(new Socket()).connect(out.address());
+      keep(new Socket()).connect(out.address());
+    }
+    agent.mark(out, "out", "test");
+    long began = System.nanoTime();
+    assertTrue(caller.post(out.url("/")).endsWith("ok a"));
+    assertTrue(Duration.ofNanos(System.nanoTime() - began).toSeconds() < 8);
+    assertEquals(2, pods.stream().mapToInt(pod -> pod.requests.size()).sum());
+    assertEquals(1, agent.lines("chosen \\S+ " + out.instance() + " 1 0 failure .*").size());
+  }
+
+  @Test
+  void testThatFailsAfterItsRequestIsNotRepeated() throws Exception {
+    List<Pod> pods = pods();
+    Pod out = pods.get(0);
+    agent(7, out).mark(out, "out", "test");
+    assertThrows(IOException.class, () -> callerOf(pods).post(out.url("/drop")));
+    assertEquals(out, inUse(pods));
+  }
+
+  @Test
+  void singleAddressIsReportedWithoutASubscription() throws Exception {
+    Pod pod = pod();
+    WeighingAgent agent = agent(7, pod);
+    caller(Mode.GUARDED).status(pod.url("/"));
+    assertEquals(List.of(), agent.lines("lookup .*"));
+    caller(Mode.BALANCED).status(pod.url("/"));
+    assertEquals(List.of("lookup " + pod.service() + " " + pod.service() + " 0 " + pod.instance()),
+        agent.lines("(lookup|choosing) .*"));
+  }
+
+  /** Guards the following callers with an agent that weighs this pod's service. */
+  WeighingAgent agent(int revision, Pod pod) throws IOException {
+    WeighingAgent agent = keep(new WeighingAgent(sockets.resolve("a"), revision, pod.service()));
+    guarding = agent.client;
+    return agent;
+  }
+
   <T extends AutoCloseable> T keep(T resource) {
     opened.push(resource);
     return resource;
@@ -238,6 +356,10 @@ abstract class AdapterContract {
 
   Caller caller(Mode mode) {
     return keep(create(new Settings(mode, LOOPBACK, 0, PATIENT)));
+  }
+
+  private Caller callerOf(List<Pod> pods) {
+    return keep(create(new Settings(Mode.BALANCED, addresses(pods), 0, PATIENT)));
   }
 
   String outcomes(String service) {

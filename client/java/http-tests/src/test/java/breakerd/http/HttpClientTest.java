@@ -17,6 +17,7 @@ import java.io.InputStream;
 import java.io.OutputStream;
 import java.net.InetAddress;
 import java.net.URI;
+import java.util.ArrayList;
 import java.util.List;
 import java.util.concurrent.TimeUnit;
 import java.util.function.Consumer;
@@ -30,6 +31,7 @@ import org.apache.hc.client5.http.impl.DefaultHttpRequestRetryStrategy;
 import org.apache.hc.client5.http.impl.cache.CachingHttpClients;
 import org.apache.hc.client5.http.impl.classic.CloseableHttpClient;
 import org.apache.hc.client5.http.impl.classic.HttpClientBuilder;
+import org.apache.hc.client5.http.impl.io.BasicHttpClientConnectionManager;
 import org.apache.hc.client5.http.impl.io.PoolingHttpClientConnectionManagerBuilder;
 import org.apache.hc.core5.http.ClassicHttpResponse;
 import org.apache.hc.core5.http.ConnectionRequestTimeoutException;
@@ -169,6 +171,57 @@ class HttpClientTest extends AdapterContract {
     assertEquals(200, caller.status(pod.url("/")));
   }
 
+  @Test
+  void requestWithoutALeaseBeginsNoTest() throws Exception {
+    List<Pod> pods = pods().subList(0, 2);
+    Pod out = pods.get(0);
+    WeighingAgent agent = agent(7, out);
+    agent.mark(out, "out");
+    Settings settings = new Settings(Mode.BALANCED, addresses(pods), 0, PATIENT);
+    Caller caller = keep(new ApacheCaller(build(settings, HttpClientTest::withShortQueue)));
+    fillPool(caller, pods.get(1));
+    agent.mark(out, "out", "test");
+    assertThrows(ConnectionRequestTimeoutException.class, () -> caller.get(out.url("/")));
+    assertEquals(List.of(), agent.lines("testing .*"));
+  }
+
+  @Test
+  void testWhoseConnectionsAllFailTakesAKeptOne() throws Exception {
+    List<Pod> pods = pods().subList(0, 2);
+    Pod out = pods.get(0);
+    WeighingAgent agent = agent(7, out);
+    agent.mark(out, "out");
+    List<InetAddress> answer = new ArrayList<>(addresses(pods));
+    Caller caller = keep(create(new Settings(Mode.BALANCED, answer, 0, PATIENT)));
+    for (Reply reply : List.of(caller.get(out.url("/")), caller.get(out.url("/")))) {
+      reply.text();
+    }
+    out.close();
+    answer.set(1, InetAddress.getByName("127.0.124.9"));
+    agent.mark(out, "out", "test");
+    assertTrue(caller.post(out.url("/")).endsWith("ok a"));
+    assertEquals(1, agent.lines("chosen \\S+ " + out.instance() + " 1 0 failure .*").size());
+  }
+
+  /** All versions have this way to give that manager a resolver, and the recent ones deprecate it. */
+  @Test
+  @SuppressWarnings("deprecation")
+  void managerOfASingleConnectionMakesTests() throws Exception {
+    List<Pod> pods = pods();
+    Pod out = pods.get(0);
+    WeighingAgent agent = agent(7, out);
+    agent.mark(out, "out");
+    HttpClientBreaker breaker = new HttpClientBreaker(guarding).balance();
+    var manager = new BasicHttpClientConnectionManager(
+        scheme -> org.apache.hc.client5.http.socket.PlainConnectionSocketFactory.INSTANCE, null, null,
+        breaker.resolver(new FixedResolver(addresses(pods))));
+    Caller caller = keep(new ApacheCaller(breaker.guard(HttpClientBuilder.create().setConnectionManager(manager)).build()));
+    caller.status(out.url("/"));
+    agent.mark(out, "out", "test");
+    assertEquals(List.of(200, 200), List.of(caller.status(out.url("/")), caller.status(out.url("/"))));
+    assertEquals(1, out.requests.size());
+  }
+
   private static HttpClientBuilder withShortQueue(HttpClientBuilder builder) {
     return builder.setDefaultRequestConfig(RequestConfig.custom().setConnectionRequestTimeout(50, TimeUnit.MILLISECONDS).build());
   }
@@ -187,7 +240,7 @@ class HttpClientTest extends AdapterContract {
   /** All versions have this way to set up TLS, and the recent ones deprecate it. */
   @SuppressWarnings("deprecation")
   private CloseableHttpClient build(Settings settings, UnaryOperator<HttpClientBuilder> customize) {
-    HttpClientBreaker guard = new HttpClientBreaker(client);
+    HttpClientBreaker guard = new HttpClientBreaker(guarding);
     HttpClientBreaker breaker = settings.mode() == Mode.BALANCED ? guard.balance() : guard;
     DnsResolver resolver = new FixedResolver(settings.addresses());
     HttpClientBuilder builder = HttpClientBuilder.create()

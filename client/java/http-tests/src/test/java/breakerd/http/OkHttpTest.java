@@ -3,6 +3,7 @@ package breakerd.http;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertInstanceOf;
 import static org.junit.jupiter.api.Assertions.assertThrows;
+import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import breakerd.RejectedException;
 import breakerd.Service;
@@ -16,6 +17,7 @@ import java.net.ConnectException;
 import java.net.InetAddress;
 import java.net.InetSocketAddress;
 import java.net.Proxy;
+import java.net.UnknownHostException;
 import java.time.Duration;
 import java.util.List;
 import java.util.concurrent.CompletableFuture;
@@ -24,6 +26,7 @@ import java.util.concurrent.ExecutorService;
 import java.util.concurrent.Executors;
 import java.util.concurrent.Future;
 import java.util.concurrent.Semaphore;
+import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.function.Consumer;
 import okhttp3.Cache;
 import okhttp3.CacheControl;
@@ -46,6 +49,8 @@ import okhttp3.mockwebserver.SocketPolicy;
 import okio.BufferedSink;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.io.TempDir;
+import org.junit.jupiter.params.ParameterizedTest;
+import org.junit.jupiter.params.provider.ValueSource;
 
 class OkHttpTest extends AdapterContract {
   private static final int INTERNAL_ERROR = 2;
@@ -60,7 +65,7 @@ class OkHttpTest extends AdapterContract {
   @Override
   Caller create(Settings settings) {
     OkHttpClient http = builder(settings).build();
-    OkHttpBreaker breaker = new OkHttpBreaker(client);
+    OkHttpBreaker breaker = new OkHttpBreaker(guarding);
     return new OkCaller(switch (settings.mode()) {
       case PLAIN -> http;
       case GUARDED -> breaker.guard(http);
@@ -270,6 +275,61 @@ class OkHttpTest extends AdapterContract {
     assertEquals(List.of(0, 1, 0, 1), positions);
   }
 
+  @Test
+  void testGetsItsOwnHttp2ConnectionAndTheKeptOneStays() throws Exception {
+    List<Pod> pods = pods().subList(0, 2);
+    pods.forEach(Pod::close);
+    Pod out = pods.get(0);
+    MockWebServer tested = http2Server(out.address());
+    http2Server(pods.get(1).address());
+    WeighingAgent agent = agent(7, out);
+    agent.mark(out, "out");
+    Caller caller = balanced(builder().dns(host -> addresses(pods)));
+    String url = "https://" + out.service();
+    caller.status(url);
+    agent.mark(out, "out", "test");
+    caller.status(url);
+    caller.status(url);
+    assertEquals(1, tested.getRequestCount());
+    assertEquals(List.of(0, 0, 1), positions);
+  }
+
+  @ParameterizedTest
+  @ValueSource(booleans = {false, true})
+  void testWithoutAnAnswerOrAConnectionFailsNoCall(boolean failsLookup) throws Exception {
+    List<Pod> pods = pods();
+    Pod out = pods.get(0);
+    WeighingAgent agent = agent(7, out);
+    agent.mark(out, "out");
+    AtomicBoolean hasAnswered = new AtomicBoolean();
+    Caller caller = balanced(builder().retryOnConnectionFailure(false).dns(host -> {
+      if (hasAnswered.getAndSet(true) && failsLookup) {
+        throw new UnknownHostException(host);
+      }
+      return addresses(pods);
+    }));
+    caller.status(out.url("/"));
+    out.close();
+    agent.mark(out, "out", "test");
+    assertTrue(caller.post(out.url("/")).endsWith("ok a"));
+    assertEquals(failsLookup ? 0 : 1, agent.lines("chosen \\S+ " + out.instance() + " .*").size());
+  }
+
+  @Test
+  void cacheHitLeavesATestToTheNextCall(@TempDir File directory) throws Exception {
+    List<Pod> pods = pods();
+    Pod out = pods.get(0);
+    WeighingAgent agent = agent(7, out);
+    agent.mark(out, "out");
+    Caller caller = balanced(builder().dns(host -> addresses(pods)).cache(keep(new Cache(directory, 1 << 20))));
+    caller.status(out.url("/cached"));
+    agent.mark(out, "out", "test");
+    caller.status(out.url("/cached"));
+    assertEquals(List.of(), agent.lines("testing .*"));
+    caller.status(out.url("/"));
+    assertEquals(1, out.requests.size());
+  }
+
   private static Future<Integer> enqueue(OkHttpClient http, String url) {
     CompletableFuture<Integer> status = new CompletableFuture<>();
     http.newCall(new Request.Builder().url(url).build()).enqueue(new Callback() {
@@ -288,6 +348,10 @@ class OkHttpTest extends AdapterContract {
   }
 
   private String http2Server() throws IOException {
+    return "https://shop.test:" + http2Server(new InetSocketAddress(InetAddress.getLoopbackAddress(), 0)).getPort();
+  }
+
+  private MockWebServer http2Server(InetSocketAddress address) throws IOException {
     MockWebServer server = keep(new MockWebServer());
     server.useHttps(Pod.TLS.sslSocketFactory(), false);
     server.setProtocols(List.of(Protocol.HTTP_2, Protocol.HTTP_1_1));
@@ -308,12 +372,12 @@ class OkHttpTest extends AdapterContract {
             .setHttp2ErrorCode(INTERNAL_ERROR);
       }
     });
-    server.start(InetAddress.getLoopbackAddress(), 0);
-    return "https://shop.test:" + server.getPort();
+    server.start(address.getAddress(), address.getPort());
+    return server;
   }
 
   private OkCaller balanced(OkHttpClient.Builder builder) {
-    return keep(new OkCaller(new OkHttpBreaker(client).balance().guard(builder.build())));
+    return keep(new OkCaller(new OkHttpBreaker(guarding).balance().guard(builder.build())));
   }
 
   private static OkHttpClient.Builder builder() {

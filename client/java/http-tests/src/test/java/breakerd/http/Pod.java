@@ -74,6 +74,10 @@ final class Pod implements AutoCloseable {
     return "shop.test:" + address().getPort();
   }
 
+  String instance() {
+    return address().getAddress().getHostAddress() + ":" + address().getPort();
+  }
+
   /** Forgets the requests, so that a twin meets the same behaviour. */
   void reset() {
     requests.clear();

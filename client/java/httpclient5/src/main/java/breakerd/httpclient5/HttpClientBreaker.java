@@ -52,7 +52,7 @@ public final class HttpClientBreaker {
     this.balancer = balancer;
   }
 
-  /** Returns a breaker that also retires bad connections. To avoid sick addresses, it needs its {@link #resolver} too. */
+  /** Returns a breaker that also retires bad connections. To avoid and test addresses, it needs its {@link #resolver} too. */
   public HttpClientBreaker balance() {
     return new HttpClientBreaker(client, name, HttpBalancer.ofProcess());
   }
@@ -78,7 +78,8 @@ public final class HttpClientBreaker {
         .addRequestInterceptorLast((request, entity, context) -> Entities.observeUpload(request));
     if (balancer != null) {
       Connections connections = new Connections(balancer);
-      builder.addExecInterceptorAfter(ChainElement.CONNECT.name(), "breakerd-balance", connections)
+      builder.addExecInterceptorBefore(ChainElement.CONNECT.name(), "breakerd-test", new TestConnector(balancer))
+          .addExecInterceptorAfter(ChainElement.CONNECT.name(), "breakerd-balance", connections)
           .addResponseInterceptorLast(connections);
     }
     return builder;

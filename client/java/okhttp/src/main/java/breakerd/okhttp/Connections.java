@@ -12,6 +12,8 @@ import java.net.Socket;
 import java.net.UnknownHostException;
 import java.util.ArrayList;
 import java.util.List;
+import java.util.concurrent.TimeUnit;
+import java.util.stream.LongStream;
 import okhttp3.Call;
 import okhttp3.Connection;
 import okhttp3.Dns;
@@ -33,22 +35,39 @@ final class Connections {
   private static final Internals INTERNALS = findInternals();
 
   private final Call call;
+  private final HttpCall guarded;
+  private boolean hasLookedUp;
+  private boolean hasConnected;
 
   /** The latest answer that the call has got. The objects are its own, so a connection's route shows who has opened it. */
   private List<InetAddress> answer = List.of();
 
-  /** OkHttp shares connections only between clients with equal resolvers. So all balanced copies do, and no others. */
+  /**
+   * OkHttp shares connections only between clients with equal resolvers. So all balanced copies do, and no others. While a thread
+   * connects for a test, no resolver is equal for it. It then gets a new connection, and the kept ones serve the other calls.
+   */
   private record OrderedDns(Dns resolver) implements Dns {
     @Override
     public List<InetAddress> lookup(String host) throws UnknownHostException {
-      List<InetAddress> found = resolver.lookup(host);
       Connections own = CURRENT.get();
-      return own == null ? found : own.order(host, found);
+      return own == null ? resolver.lookup(host) : own.lookup(resolver, host);
+    }
+
+    @Override
+    public boolean equals(Object other) {
+      Connections own = CURRENT.get();
+      return other instanceof OrderedDns ordered && resolver.equals(ordered.resolver) && (own == null || !own.connectsForTest());
+    }
+
+    @Override
+    public int hashCode() {
+      return resolver.hashCode();
     }
   }
 
-  private Connections(Call call) {
+  private Connections(Call call, HttpCall guarded) {
     this.call = call;
+    this.guarded = guarded;
   }
 
   static boolean areSupported() {
@@ -62,9 +81,10 @@ final class Connections {
   /** Lets OkHttp run a call, and reports the addresses that it has tried in vain. */
   static Response send(Chain chain, HttpCall call) throws IOException {
     Connections enclosing = CURRENT.get();
-    CURRENT.set(INTERNALS.knows(chain.call(), null) ? new Connections(chain.call()) : null);
+    Connections own = INTERNALS.knows(chain.call(), null) ? new Connections(chain.call(), call) : null;
+    CURRENT.set(own);
     try {
-      return chain.proceed(chain.request());
+      return own == null ? chain.proceed(chain.request()) : own.proceed(chain);
     } catch (IOException error) {
       // OkHttp attaches the errors of its further attempts. A timeout of the whole call may have left some addresses untried.
       call.reportUnreachable(error, 1 + error.getSuppressed().length);
@@ -74,11 +94,15 @@ final class Connections {
     }
   }
 
-  /** Reports the addresses before that of a new connection, which have failed or have lost their race. */
-  static void reportSkipped(Connection connection, HttpCall call) {
+  /** Takes a request's connection. If it is new, the addresses before its own have failed or have lost their race. */
+  static void noteConnected(Connection connection, HttpCall call) {
     Connections own = CURRENT.get();
+    if (own == null) {
+      return;
+    }
+    own.hasConnected = true;
     InetAddress address = connection.route().socketAddress().getAddress();
-    if (own != null && own.answer.stream().anyMatch(each -> each == address)) {
+    if (own.answer.stream().anyMatch(each -> each == address)) {
       call.reportSkipped(connection.route().socketAddress());
     }
   }
@@ -106,8 +130,34 @@ final class Connections {
     }
   }
 
-  private List<InetAddress> order(String host, List<InetAddress> found) throws UnknownHostException {
-    List<InetAddress> ordered = BALANCER.order(host, found);
+  /** A test that gets no connection has sent nothing, and must not fail a call that a kept connection could carry. */
+  private Response proceed(Chain chain) throws IOException {
+    try {
+      return (BALANCER.reserveTest(guarded) ? withTestTimeout(chain) : chain).proceed(chain.request());
+    } catch (IOException error) {
+      if (!hasLookedUp || !connectsForTest() || call.isCanceled()) {
+        throw error;
+      }
+      guarded.failTest(error);
+      return chain.proceed(chain.request());
+    }
+  }
+
+  private boolean connectsForTest() {
+    return guarded.isTesting() && !hasConnected;
+  }
+
+  /** OkHttp's timeouts are zero if there is none. */
+  private Chain withTestTimeout(Chain chain) {
+    long ofCall = TimeUnit.NANOSECONDS.toMillis(call.timeout().timeoutNanos()) / 3;
+    long millis = LongStream.of(chain.connectTimeoutMillis(), ofCall).filter(each -> each > 0)
+        .reduce(HttpBalancer.TEST_CONNECT_MILLIS, Math::min);
+    return chain.withConnectTimeout((int) millis, TimeUnit.MILLISECONDS);
+  }
+
+  private List<InetAddress> lookup(Dns resolver, String host) throws UnknownHostException {
+    hasLookedUp = true;
+    List<InetAddress> ordered = BALANCER.order(host, resolver.lookup(host));
     if (ordered.size() < 2) {
       return ordered;
     }

@@ -52,7 +52,7 @@ record Guard(BreakerClient client, Function<Request, String> name, boolean balan
       return chain.proceed(chain.request());
     }
     if (balances) {
-      Connections.reportSkipped(chain.connection(), call);
+      Connections.noteConnected(chain.connection(), call);
     }
     try {
       call.enter(targetOf(chain.request()));

@@ -50,8 +50,8 @@ public final class OkHttpBreaker {
   }
 
   /**
-   * Returns a breaker that also retires bad connections, and orders the addresses of a name by weight. That needs some private
-   * fields of OkHttp. If they differ or are hidden, the breaker logs that once, and only guards.
+   * Returns a breaker that also retires bad connections, orders the addresses of a name by weight, and tests avoided ones. That
+   * needs some private fields of OkHttp. If they differ or are hidden, the breaker logs that once, and only guards.
    */
   public OkHttpBreaker balance() {
     return new OkHttpBreaker(client, name, Connections.areSupported());

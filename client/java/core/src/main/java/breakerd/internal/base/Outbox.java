@@ -9,6 +9,7 @@ import java.util.Map;
 /** Collects the next batch for the agent. */
 public final class Outbox {
   private static final int LINES_MAX = 16_384;
+  private static final int LOOKUPS_MAX = 256;
   private static final long INTERVAL_NANOS = 10_000_000;
 
   /** Wakes the thread that sends. */
@@ -19,6 +20,7 @@ public final class Outbox {
 
   private long connections = 1;
   private List<String> choices = new ArrayList<>();
+  private final List<String> lookups = new ArrayList<>();
   private List<Source> listed = new ArrayList<>();
   private List<Entry> entries = new ArrayList<>();
 
@@ -27,8 +29,10 @@ public final class Outbox {
 
   private StringBuilder questions = new StringBuilder();
   private StringBuilder holds = new StringBuilder();
-  private boolean agentHoldsSlots;
-  private boolean agentCountsSecondAttempts;
+
+  /** The revision of the agent's protocol. Negative until a connection's first heartbeat. */
+  private long revision = -1;
+
   private long lost;
   private long began;
   private boolean isUrgent;
@@ -88,7 +92,35 @@ public final class Outbox {
 
   /** Returns false if the line is dropped. */
   public synchronized boolean appendSecondAttempt(String line) {
-    return agentCountsSecondAttempts && appendChoice(line) != 0;
+    return revision >= Wire.REPEAT_REVISION && appendChoice(line) != 0;
+  }
+
+  public synchronized void announceTest(String line) {
+    if (revision >= Wire.TEST_REVISION) {
+      choices.add(line);
+      sendNow();
+    }
+  }
+
+  /** Appends the lines of one DNS answer. They wait for the agent's revision. Returns false if they are dropped. */
+  public synchronized boolean appendLookup(String lines) {
+    if (revision >= 0 && revision < Wire.TEST_REVISION || lookups.size() >= LOOKUPS_MAX) {
+      return false;
+    }
+    lookups.add(lines);
+    if (lookups.size() == 1) {
+      enlist(this::drainLookups);
+    }
+    return true;
+  }
+
+  private synchronized String drainLookups() {
+    if (revision < 0) {
+      return "";
+    }
+    String lines = revision >= Wire.TEST_REVISION ? String.join("", lookups) : "";
+    lookups.clear();
+    return lines;
   }
 
   public synchronized void subscribeToWeights(String line) {
@@ -105,14 +137,14 @@ public final class Outbox {
 
   /** Asks the agent to keep a permit's slot after its report. Returns false if it cannot. */
   public synchronized boolean hold(String service, String ticket) {
-    if (agentHoldsSlots) {
+    if (revision >= Wire.HOLD_REVISION) {
       holds.append(Wire.line("hold", service, ticket));
     }
-    return agentHoldsSlots;
+    return revision >= Wire.HOLD_REVISION;
   }
 
   public synchronized void release(String service, String ticket) {
-    if (agentHoldsSlots) {
+    if (revision >= Wire.HOLD_REVISION) {
       ask(Wire.line("release", service, ticket));
     }
   }
@@ -136,9 +168,11 @@ public final class Outbox {
     return lost;
   }
 
-  public synchronized void noteHeartbeat(long revision) {
-    agentHoldsSlots = revision >= Wire.HOLD_REVISION;
-    agentCountsSecondAttempts = revision >= Wire.REPEAT_REVISION;
+  public synchronized void noteHeartbeat(long stated) {
+    if (revision < 0 && !lookups.isEmpty()) {
+      enlist(this::drainLookups);
+    }
+    revision = stated;
     choiceSession = revision >= Wire.CHOICE_REVISION ? connections : 0;
   }
 
@@ -146,7 +180,8 @@ public final class Outbox {
   public synchronized void noteDisconnect() {
     questions.setLength(0);
     holds.setLength(0);
-    agentHoldsSlots = false;
+    revision = -1;
+    lookups.clear();
     choices.clear();
     choiceSession = 0;
     connections++;

@@ -37,6 +37,9 @@ public final class Wire {
   /** The first revision with the verb {@code repeated}. */
   static final long REPEAT_REVISION = 6;
 
+  /** The first revision with the verbs {@code lookup} and {@code testing}. */
+  static final long TEST_REVISION = 7;
+
   private Wire() {}
 
   /** Returns the first bytes of a connection in a namespace, which may be empty. */

@@ -4,11 +4,12 @@ import breakerd.internal.base.Line;
 import breakerd.internal.base.Outbox;
 import java.util.concurrent.TimeUnit;
 
-/** What the choices of one service share. Its lock guards all of it but the feed. */
+/** What the choices of one service share. Its lock guards all of it but the feed and the lookups. */
 public final class Balancer {
   public final WeightFeed feed;
   public final InstanceTable instances;
   public final InstanceReports reports;
+  public final LookupReports lookups;
   final Picker picker = new Picker();
   public final LastFailure ofProcess = new LastFailure();
   public final ThreadLocal<LastFailure> ofThread = ThreadLocal.withInitial(LastFailure::new);
@@ -39,6 +40,7 @@ public final class Balancer {
     feed = new WeightFeed(service, outbox);
     instances = new InstanceTable(service, System.nanoTime());
     reports = new InstanceReports(service, outbox, feed, this);
+    lookups = new LookupReports(service, outbox);
   }
 
   public synchronized Lateness lateness() {

@@ -30,6 +30,10 @@ public final class Instance {
   int successes;
   long longestNanos;
 
+  // When its latest test was reserved, and when that began. Both may be null.
+  Long testReserved;
+  Long testBegan;
+
   private int failures;
   private long lastTrial;
 

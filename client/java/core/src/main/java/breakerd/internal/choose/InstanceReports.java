@@ -99,6 +99,10 @@ public final class InstanceReports {
     }
   }
 
+  void reportTest(Instance instance) {
+    outbox.announceTest(Wire.line("testing", service, instance.name));
+  }
+
   private void enlist() {
     if (!isListed) {
       isListed = true;

@@ -11,6 +11,9 @@ public final class Offer implements Picker.Candidates {
   private final List<String> entries;
   private final long now;
 
+  /** Without tests, only its weight brings calls back to an instance that is out. */
+  private final boolean makesTests;
+
   /** Null if the process judges alone. */
   private final WeightFeed.Copy copy;
 
@@ -30,11 +33,12 @@ public final class Offer implements Picker.Candidates {
   /** The entry of the list that a call gets, and its instance. */
   public record Pick(String entry, Instance instance, boolean isGuarded, long time) {}
 
-  public Offer(Breakers breakers, Balancer balancer, List<String> entries, Set<String> excluded, long now) {
+  public Offer(Breakers breakers, Balancer balancer, List<String> entries, Set<String> excluded, boolean makesTests, long now) {
     this.breakers = breakers;
     this.balancer = balancer;
     this.entries = entries;
     this.excluded = excluded;
+    this.makesTests = makesTests;
     this.now = now;
     copy = balancer.feed.copy();
     isSpread = copy != null && Picker.happens(copy.spread());
@@ -80,6 +84,18 @@ public final class Offer implements Picker.Candidates {
     return index == Picker.NONE ? null : at(index);
   }
 
+  /** Returns a test that is due, or null. Only a caller that keeps its connections tests a suspect, which is not out. */
+  public ReservedTest reserveTest(boolean includesSuspects) {
+    for (int index = 0; copy != null && !copy.tests().isEmpty() && index < size(); index++) {
+      Instance instance = instance(index);
+      boolean isOut = copy.out().contains(instance.name);
+      if (copy.tests().contains(instance.name) && (isOut || includesSuspects) && ReservedTest.isDue(instance, isOut, now)) {
+        return new ReservedTest(balancer, at(index));
+      }
+    }
+    return null;
+  }
+
   public Pick at(int index) {
     Instance instance = instance(index);
     return new Pick(entries.get(index), instance, isGuarded(instance, weightOf(instance)), now);
@@ -120,9 +136,14 @@ public final class Offer implements Picker.Candidates {
   }
 
   public Weight weightOf(Instance instance) {
-    Weight weight = copy == null ? ownWeightOf(instance) : copy.weights().getOrDefault(instance.name, Weight.FULL);
+    Weight weight = copy == null ? ownWeightOf(instance) : agentsWeightOf(instance);
     boolean isExcluded = excluded.contains(instance.name) || excludesFailing && weight.isFailing();
     return isExcluded || excludesGuarded && isGuarded(instance, weight) ? Weight.REJECTING : weight;
+  }
+
+  private Weight agentsWeightOf(Instance instance) {
+    Weight weight = copy.weights().getOrDefault(instance.name, Weight.FULL);
+    return makesTests && copy.out().contains(instance.name) ? weight.asLastResort() : weight;
   }
 
   private Weight ownWeightOf(Instance instance) {

@@ -10,6 +10,6 @@ public record Weight(double value, boolean isFailing, boolean isGuarded) {
   private static final double LAST_RESORT = 1e-15;
 
   Weight asLastResort() {
-    return new Weight(value * LAST_RESORT, true, isGuarded);
+    return new Weight(Math.min(value, LAST_RESORT), true, isGuarded);
   }
 }

@@ -4,6 +4,8 @@ import breakerd.Outcome;
 import breakerd.Permit;
 import breakerd.Route;
 import breakerd.Service;
+import breakerd.internal.choose.Balancer;
+import breakerd.internal.choose.ReservedTest;
 import java.util.List;
 import java.util.OptionalDouble;
 
@@ -65,6 +67,12 @@ public abstract class CoreAccess {
 
   /** Returns all instances in a random order by weight. Those that are forced open come last. */
   public abstract List<String> order(Service service, List<String> instances);
+
+  /** Returns what the choices of a service share. */
+  public abstract Balancer balancer(Service service);
+
+  /** Returns a test that is due, or null. A suspect is an instance that is not out. */
+  public abstract ReservedTest reserveTest(Service service, List<String> instances, boolean includesSuspects);
 
   /** Returns the weight of an instance if calls should leave it for another. */
   public abstract OptionalDouble outlierWeight(Service service, List<String> instances, String instance);

@@ -2,6 +2,7 @@ package breakerd.internal.http;
 
 import static breakerd.internal.http.CoreAccess.core;
 
+import breakerd.Service;
 import java.lang.System.Logger.Level;
 import java.net.InetAddress;
 import java.net.InetSocketAddress;
@@ -13,9 +14,16 @@ import java.util.List;
 import java.util.Map;
 import java.util.WeakHashMap;
 import java.util.concurrent.atomic.AtomicBoolean;
+import java.util.regex.Pattern;
 
 /** The host names and connections of the adapters with {@code balance}. */
 public final class HttpBalancer {
+  /** The connect timeout of a test. An avoided address may well be silent, and the clients try one at a time. */
+  public static final int TEST_CONNECT_MILLIS = 1_000;
+
+  /** A client may pass an IP address to its resolver. */
+  private static final Pattern LITERAL = Pattern.compile("[\\d.]+|.*:.*");
+
   /** Far more names than an HTTP client keeps connections to. The one that was used longest ago is forgotten. */
   private static final int UPSTREAMS_MAX = 1_024;
 
@@ -32,6 +40,16 @@ public final class HttpBalancer {
     return OF_PROCESS;
   }
 
+  /** Makes the call a test if one is due. The client must then open a new connection, whose lookup begins the test. */
+  public boolean reserveTest(HttpCall call) {
+    if (call.mayTest && call.test == null && core().balancer(call.targetService()).feed.asksForTest()) {
+      Upstream upstream = upstream(call.target);
+      List<String> instances = upstream.instances;
+      call.test = instances.size() < 2 ? null : core().reserveTest(call.targetService(), instances, upstream.mayTestSuspects());
+    }
+    return call.isTesting();
+  }
+
   /** Like {@link #orderWithPorts}, for a resolver that does not know the port. */
   public List<InetAddress> order(String host, List<InetAddress> answer) {
     HttpCall call = HttpCall.current();
@@ -43,8 +61,8 @@ public final class HttpBalancer {
   }
 
   /**
-   * Orders a resolver's answer for this thread's call by weight. The family that has connected comes first, or each new
-   * connection would wait for a broken one again. The answer for any other host, such as a proxy, stays as it is.
+   * Orders a resolver's answer for this thread's call by weight, and reports it. The family that has connected comes first, or
+   * each new connection would wait for a broken one again. The answer for any other host, such as a proxy, stays as it is.
    */
   public List<InetSocketAddress> orderWithPorts(String host, List<InetSocketAddress> answer) {
     HttpCall call = HttpCall.current();
@@ -59,6 +77,10 @@ public final class HttpBalancer {
     answer.stream().filter(each -> familyOf(each) == family).forEach(each -> byName.put(InstanceNames.of(each), each));
     List<String> instances = List.copyOf(byName.keySet());
     upstream.instances = instances;
+    Service service = call.targetService();
+    if (!LITERAL.matcher(host).matches()) {
+      core().balancer(service).lookups.report(nameOf(call.target), instances, System.nanoTime());
+    }
     List<InetSocketAddress> ordered = new ArrayList<>(answer);
     if (family != familyOf(answer.get(0))) {
       ordered.sort(Comparator.comparing(each -> familyOf(each) != family));
@@ -66,7 +88,7 @@ public final class HttpBalancer {
     if (instances.size() < 2) {
       return ordered;
     }
-    call.dialled = core().order(call.targetService(), instances);
+    call.dialled = withTest(call, core().order(service, instances));
     Iterator<String> next = call.dialled.iterator();
     ordered.replaceAll(each -> familyOf(each) == family && next.hasNext() ? byName.get(next.next()) : each);
     return ordered;
@@ -86,6 +108,9 @@ public final class HttpBalancer {
    */
   public HttpExchange exchange(HttpCall call, Object key, InetSocketAddress remote, boolean isMultiplexed) {
     Upstream upstream = upstream(call.target);
+    boolean isTest = call.isTesting();
+    call.endTest();
+    upstream.noteRequest(isTest);
     KeptConnection connection;
     boolean isNew;
     synchronized (this) {
@@ -93,7 +118,7 @@ public final class HttpBalancer {
       isNew = connection == null;
       if (isNew) {
         upstream.family = familyOf(remote);
-        connection = new KeptConnection(upstream, InstanceNames.of(remote), System.nanoTime());
+        connection = new KeptConnection(upstream, InstanceNames.of(remote), isTest, System.nanoTime());
         connections.put(key, connection);
       }
     }
@@ -105,12 +130,27 @@ public final class HttpBalancer {
     return exchange;
   }
 
+  /** Begins the call's test, if it has or can get one, and moves that address to the front. */
+  private List<String> withTest(HttpCall call, List<String> ordered) {
+    boolean begins = call.mayTest && reserveTest(call);
+    call.mayTest = false;
+    if (!begins) {
+      return ordered;
+    }
+    call.test.begin();
+    return ordered.stream().sorted(Comparator.comparing(each -> !each.equals(call.test.pick.entry()))).toList();
+  }
+
   private synchronized Upstream upstream(HttpTarget target) {
-    Upstream upstream = upstreams.computeIfAbsent(target.host() + ":" + target.port(), name -> new Upstream(System.nanoTime()));
+    Upstream upstream = upstreams.computeIfAbsent(nameOf(target), name -> new Upstream(System.nanoTime()));
     if (upstreams.size() > UPSTREAMS_MAX) {
       upstreams.remove(upstreams.keySet().iterator().next());
     }
     return upstream;
+  }
+
+  private static String nameOf(HttpTarget target) {
+    return target.host() + ":" + target.port();
   }
 
   private static Class<?> familyOf(InetSocketAddress address) {

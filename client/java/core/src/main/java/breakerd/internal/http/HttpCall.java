@@ -8,6 +8,7 @@ import breakerd.Permit;
 import breakerd.RejectedException;
 import breakerd.Route;
 import breakerd.Service;
+import breakerd.internal.choose.ReservedTest;
 import breakerd.internal.outcome.Classifier;
 import java.io.IOException;
 import java.io.InterruptedIOException;
@@ -42,6 +43,12 @@ public final class HttpCall {
 
   /** The order of addresses that the resolver has returned for the present request. */
   List<String> dialled = List.of();
+
+  /** Whether it has had neither a lookup nor a connection. A later request may be a retry, and is never a test. */
+  boolean mayTest = true;
+
+  /** Null unless the call is a test that has no connection yet. */
+  ReservedTest test;
 
   private final BreakerClient client;
   private final boolean expectsStream;
@@ -212,7 +219,21 @@ public final class HttpCall {
 
   /** Ends a call that did not need the service, such as one that a cache has answered. */
   public void cancel() {
+    if (test != null) {
+      test.release();
+    }
     permit.report(Outcome.CANCELLED);
+  }
+
+  /** Returns whether the call is a test that still needs its connection. */
+  public boolean isTesting() {
+    return test != null;
+  }
+
+  /** Reports that a test has got no connection. The call continues as an ordinary one. */
+  public void failTest(IOException error) {
+    reportUnreachable(error, 1);
+    endTest();
   }
 
   /** Reports the first addresses of the resolver's answer, which the client has tried in vain. */
@@ -223,6 +244,11 @@ public final class HttpCall {
   /** Reports the addresses that preceded that of a new connection in the resolver's answer. */
   public void reportSkipped(InetSocketAddress connected) {
     reportDialled(Math.max(dialled.indexOf(InstanceNames.of(connected)), 0), Outcome.of(Outcome.Result.FAILURE, "connect"));
+  }
+
+  void endTest() {
+    mayTest = false;
+    test = null;
   }
 
   void carry(HttpExchange next) {

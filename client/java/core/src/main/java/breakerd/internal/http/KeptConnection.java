@@ -22,9 +22,11 @@ final class KeptConnection {
   /** Its bad calls in a row. */
   private int run;
 
-  KeptConnection(Upstream upstream, String instance, long now) {
+  /** One good call does not show a repair, so the connection of a test is retired. */
+  KeptConnection(Upstream upstream, String instance, boolean isTest, long now) {
     this.upstream = upstream;
     this.instance = instance;
+    isRetired = isTest;
     expires = now + ThreadLocalRandom.current().nextLong(AGE_MIN_NANOS, AGE_MAX_NANOS);
   }
 

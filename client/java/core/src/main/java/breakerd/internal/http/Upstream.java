@@ -29,6 +29,9 @@ final class Upstream {
 
   private static final long FIRST_HANG_NANOS = TimeUnit.MILLISECONDS.toNanos(250);
 
+  /** Before the test of an address that is not out. A rare caller must not lose most of its calls to tests. */
+  private static final int CALLS_BETWEEN_TESTS = 10;
+
   /** The class of the address that has connected last, or null. */
   volatile Class<?> family;
 
@@ -38,6 +41,7 @@ final class Upstream {
   private double tokens = TOKENS_MAX;
   private long refilled;
   private int spares;
+  private int callsUntilTest = CALLS_BETWEEN_TESTS;
   private double slowestNanos;
 
   /** Of the calls that follow a success on their connection. */
@@ -55,6 +59,14 @@ final class Upstream {
       case CANCELLED -> outcome.kind().equals("overtaken");
       case SUCCESS, IGNORED -> false;
     };
+  }
+
+  synchronized void noteRequest(boolean isTest) {
+    callsUntilTest = isTest ? CALLS_BETWEEN_TESTS : Math.max(callsUntilTest - 1, 0);
+  }
+
+  synchronized boolean mayTestSuspects() {
+    return callsUntilTest == 0;
   }
 
   synchronized void noteSuccess(long tookNanos) {

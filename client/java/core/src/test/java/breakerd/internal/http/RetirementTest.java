@@ -31,7 +31,7 @@ class RetirementTest {
 
   @Test
   void connectionIsRetiredAfterAboutAMinute() {
-    KeptConnection connection = new KeptConnection(new Upstream(0), "10.0.0.5:80", 0);
+    KeptConnection connection = new KeptConnection(new Upstream(0), "10.0.0.5:80", false, 0);
     assertFalse(connection.isRetired(TimeUnit.SECONDS.toNanos(50) - 1));
     assertTrue(connection.isRetired(TimeUnit.SECONDS.toNanos(70)));
   }
@@ -53,7 +53,7 @@ class RetirementTest {
           Outcome.of(Outcome.Result.valueOf(step.get("result").asText().toUpperCase(Locale.ROOT)), step.path("kind").asText());
       int retired = 0;
       for (int call = 0; call < step.path("times").asInt(1); call++) {
-        KeptConnection fresh = new KeptConnection(upstream, "10.0.0.5:80", now);
+        KeptConnection fresh = new KeptConnection(upstream, "10.0.0.5:80", false, now);
         KeptConnection connection = step.has("on") ? named.computeIfAbsent(step.get("on").asText(), name -> fresh) : fresh;
         boolean wasRetired = connection.isRetired(now);
         connection.judge(outcome, TimeUnit.MILLISECONDS.toNanos(step.path("took_ms").asLong()), now);
