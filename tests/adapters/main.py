@@ -2,6 +2,7 @@
 
 import argparse
 import asyncio
+import itertools
 import logging
 import sys
 import tempfile
@@ -22,6 +23,7 @@ from trial import Case, Trial
 
 CASES = [*healthy.cases(), *sick.cases(), *broken.cases()]
 RUN_TIMEOUT = 180  # Seconds, twice the longest case.
+START_INTERVAL = 0.25  # Seconds, between the cases that mostly wait. Together, their handshakes would delay the other cases.
 
 # The gate has each adapter once, and each kind of case and each value of the sick cases' dimensions.
 GATE_ADAPTERS = ["requests", "httpx-async", "aiohttp", "fetch-26", "agent-20", "go", "okhttp-4", "apache-5.2", "reqwest"]
@@ -94,9 +96,11 @@ async def run_all(stage: Stage, runs: list[Run], rows: list[known.Row], jobs: in
     # The trials of an adapter share its caller, and would delay each other.
     names = {run.adapter.name for run in runs}
     room_in_caller = {name: asyncio.Semaphore(max(2, jobs // len(names))) for name in names}
-    room_to_wait = asyncio.Semaphore(2 * jobs)
+    room_to_wait, start_delays = asyncio.Semaphore(2 * jobs), itertools.count(0, START_INTERVAL)
 
     async def check(run: Run) -> None:
+        if run.case.mostly_waits:
+            await asyncio.sleep(next(start_delays))
         async with AsyncExitStack() as places:
             for each in [room_to_wait] if run.case.mostly_waits else [room_in_caller[run.adapter.name], room]:
                 await places.enter_async_context(each)
