@@ -113,6 +113,8 @@ pub const METRICS: &[Metric] = &[
     share("wrong_trends"),
     // The share of the real incidents' failed calls that no recorded incident has.
     share("missing_failures"),
+    // How often a view was wrong about whether an instance is an outlier.
+    number("wrong_outliers"),
     // Health checks per service and interval in each connected group of hosts, and the longest gap in intervals.
     number("pings_per_interval"),
     number("ping_gap"),

@@ -458,6 +458,11 @@ impl Fault {
 }
 
 impl FaultKind {
+    /// Whether only the calls of one named caller fail.
+    pub fn strikes_one_caller(&self) -> bool {
+        matches!(self, Self::PerHost { caller: Some(_), .. })
+    }
+
     /// Returns whether it is a partition in one direction or both.
     pub fn is_partition(&self) -> bool {
         matches!(self, Self::Partition { .. } | Self::OneWay { .. })

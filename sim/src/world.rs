@@ -260,10 +260,11 @@ impl World {
         state.judge.finish(&state.facts, at, network);
         let milestones = state.watch.milestones(&state.facts);
         let views = state.views.judge(&state.facts);
-        let names = state.views.names.judge(&state.facts);
+        let (names, wrong_outliers) = state.views.names.judge(&state.facts);
         let callers = state.caller_log.finish(&state.facts, at);
         let metrics = state.watch.finish(&state.facts, at, network).into_iter();
-        let metrics = metrics.chain(views.metrics()).chain(caller_log::metrics(&callers.total)).collect();
+        let metrics =
+            metrics.chain(views.metrics()).chain([wrong_outliers]).chain(caller_log::metrics(&callers.total)).collect();
         Findings {
             twin_figures: state.facts.twin_figures(Totals::of(state.caller_log.arrived, &callers)),
             callers,

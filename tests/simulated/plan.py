@@ -6,7 +6,7 @@ from runs import Result, Run, seeds
 
 REPLICAS = seeds("replicas", 40)
 # In the last system, a baseline near the timeout must outlast a ramp that has failed.
-GATE = [*seeds("systems", 60), *REPLICAS, Run("systems", 9104)]
+GATE = [*seeds("systems", 60), *REPLICAS, *seeds("pods", 32), Run("systems", 9104)]
 
 # A seed that draws repeatable calls also runs without them.
 UNREPEATABLE = {run: Run("replicas --set callers.all.repeatable=off", run.seed) for run in REPLICAS}
@@ -25,10 +25,11 @@ SWEEPS = {
     "two-hosts": 3,
     "lone-host": 2,
     "instance-errors": 2,
+    "failing-bursts": 4,
 }
 
 # The first seed of these runs twice, and must give the same result.
-REPEATED = {*SWEEPS, "systems", "replicas", "outage", "gossip-dead", "rolling-restart", "flapping", "checks", "repeat-stalls"}
+REPEATED = {*SWEEPS, "systems", "replicas", "pods", "outage", "gossip-dead", "rolling-restart", "flapping", "checks", "repeat-stalls"}
 
 # A run's cost grows with the square of its hosts, so the largest scenarios are scaled down.
 HOSTS = {"checks": 20, "slow-callers": 30, "cut-link": 12, "global-outage": 18, "regional-outage": 18}

@@ -32,6 +32,8 @@ struct Follower {
     /// When it last reported calls, and how long before that it had.
     called_at: MonoTime,
     pause: Duration,
+    /// The turns that it has had for the present tests.
+    turns: u32,
 }
 
 impl Choosers {
@@ -41,7 +43,7 @@ impl Choosers {
 
     pub(super) fn follow(&mut self, now: MonoTime, connection: ConnectionId, service: &ServiceName) {
         let (followers, until) = (self.services.entry(service.clone()).or_default(), now + FOLLOWED_FOR);
-        let new = Follower { until, called_at: now, pause: Duration::ZERO };
+        let new = Follower { until, called_at: now, pause: Duration::ZERO, turns: 0 };
         followers.by_connection.entry(connection).or_insert(new).until = until;
     }
 
@@ -79,6 +81,9 @@ impl Choosers {
             return;
         }
         let earlier_tester = followers.tester();
+        if weights.to_test != followers.with_tests.to_test {
+            followers.by_connection.values_mut().for_each(|of| of.turns = 0);
+        }
         if !weights.to_test.is_empty() {
             followers.pass_turn(now, may_test);
         }
@@ -105,15 +110,19 @@ impl Followers {
         if self.tester() == Some(connection) { &self.with_tests } else { &self.without_tests }
     }
 
-    /// Once the tester has had its turn or has left, moves on to the other follower whose next call is expected first.
+    /// Once the tester has had its turn or has left, moves on to the other follower whose next call is expected first. Each
+    /// unused turn counts as a delay, so that busy processes without tests do not keep all turns.
     fn pass_turn(&mut self, now: MonoTime, may_test: impl Fn(ConnectionId) -> bool) {
         let is_able = |connection| self.by_connection.contains_key(&connection) && may_test(connection);
         if self.tester.is_none_or(|(tester, until)| now >= until || !is_able(tester)) {
             let able = self.by_connection.iter().filter(|(connection, _)| is_able(**connection));
             let next = able.min_by_key(|(connection, of)| {
-                (Some(**connection) == self.tester(), now.since(of.called_at).abs_diff(of.pause))
+                (Some(**connection) == self.tester(), now.since(of.called_at).abs_diff(of.pause) + TURN * of.turns)
             });
             self.tester = next.map(|(connection, _)| (*connection, now + TURN));
+            if let Some(of) = self.tester().and_then(|tester| self.by_connection.get_mut(&tester)) {
+                of.turns = of.turns.saturating_add(1);
+            }
         }
     }
 }

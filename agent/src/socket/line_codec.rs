@@ -371,7 +371,7 @@ mod tests {
         }
 
         #[test]
-        fn no_line_panics(line in "(acquire|watch|report|succeeded|used|pool|claim|own|waiting|hold|release|choosing|chosen|overdue)(\t(failure|server|[0-9]{0,22}|.{0,9})){0,10}") {
+        fn no_line_panics(line in "(acquire|watch|report|succeeded|used|pool|claim|own|waiting|hold|release|choosing|chosen|overdue|lookup|testing)(\t(failure|server|[0-9]{0,22}|.{0,9})){0,10}") {
             parse(&line);
         }
     }

@@ -198,3 +198,29 @@ fn without_weights_a_blocking_call_silently_skips_the_instances_that_reject() {
     }
     assert_eq!(rejections.try_iter().collect::<Vec<_>>(), ["pay", "pay"]);
 }
+
+#[tokio::test(start_paused = true)]
+async fn an_instance_that_is_out_gets_only_its_tests_except_in_an_ordered_list() {
+    let (agent, service) = WeighingAgent::start(&[]);
+    agent.weights.send_modify(|weights| weights.out = vec!["a".into()]);
+    assert!(!choices(&service, &THREE, "", 200).await.contains('a'));
+    assert_eq!(choices(&service, &["a"], "", 2).await + &ordered(&service, "", 2).await, "aaaa");
+
+    agent.weights.send_modify(|weights| weights.to_test = vec!["b".into(), "a".into()]);
+    sleep(MS).await;
+    let chosen = choices(&service, &THREE, "", 200).await;
+    assert_eq!(chosen.rfind('a'), Some(0), "{chosen}");
+    sleep(MS).await;
+    let heard = agent.heard();
+    assert_eq!(heard.iter().filter(|line| line.starts_with("testing")).collect::<Vec<_>>(), ["testing a"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_retry_is_no_test() {
+    let (agent, service) = WeighingAgent::start(&[]);
+    agent.weights.send_modify(|weights| weights.out = vec!["a".into()]);
+    choices(&service, &THREE, "bc", 1).await;
+    agent.weights.send_modify(|weights| weights.to_test = vec!["a".into()]);
+    sleep(MS).await;
+    assert_eq!(choices(&service, &THREE, "", 2).await.find('a'), Some(1));
+}

@@ -29,8 +29,9 @@
 //! | L8 | an unhealthy host recognizes its own fault |
 //! | L10 | the latest override reaches every host |
 //! | V1 | no status or incident is wrong for, or by, over 20 s (see `--format views`) |
+//! | V2 | the views name the instances that are sick, and no others |
 //!
-//! T1 to T5 compare a run with its unguarded twin, in `outcome/twin.rs`. T6 and T7 judge the choice of instances, in
+//! T1 to T5 compare a run with its unguarded twin, in `outcome/twin.rs`. T6 to T9 judge the choice of instances, in
 //! `outcome/choice.rs`.
 
 use std::collections::BTreeSet;

@@ -65,11 +65,11 @@ impl Facts {
         (is_warm && self.is_listed(instance, at) && delay <= self.roster.timeout(instance) / 2).then_some(capacity)
     }
 
-    fn faults_of(&self, instance: PathId, at: Duration) -> impl Iterator<Item = &FaultKind> {
+    pub(super) fn faults_of(&self, instance: PathId, at: Duration) -> impl Iterator<Item = &FaultKind> {
         let name = self.roster.name(instance);
-        self.truth.in_force(Window::moment(at)).filter(move |what| {
-            what.service() == Some(name) && !matches!(what, FaultKind::PerHost { caller: Some(_), .. })
-        })
+        self.truth
+            .in_force(Window::moment(at))
+            .filter(move |what| what.service() == Some(name) && !what.strikes_one_caller())
     }
 }
 

@@ -103,9 +103,12 @@ impl ViewLog {
     pub(super) fn judge(&self, facts: &Facts) -> Score {
         let mut score = Score::default();
         for (hosts, views) in &self.clusters {
-            // The truth takes every failure for harm, while a view rightly allows for usual ones.
-            let is_judged =
-                |path: &PathId| counts_all_failures(&facts.roster, *path) && facts.roster.usual_errors(*path) == 0.0;
+            // The truth takes every failure for harm, while a view rightly allows for usual ones, such as one caller's.
+            let is_judged = |path: &PathId| {
+                counts_all_failures(&facts.roster, *path)
+                    && facts.roster.usual_errors(*path) == 0.0
+                    && !has_failing_caller(facts, *path)
+            };
             for path in facts.roster.paths().filter(is_judged) {
                 let course = Course::of(self.experience.seconds(path, hosts));
                 let subject = Subject { facts, path, course: &course };
@@ -168,6 +171,11 @@ impl Subject<'_> {
 fn counts_all_failures(roster: &Roster, path: PathId) -> bool {
     let errors = roster.covers(path).iter().flat_map(|service| kinds::errors_of(roster.failure_kind(*service)));
     errors.chain(["timeout"]).all(|kind| kinds::is_counted(roster.policy(path), kind))
+}
+
+fn has_failing_caller(Facts { truth, roster, .. }: &Facts, path: PathId) -> bool {
+    let faults = truth.faults().map(|(fault, ..)| &fault.what).filter(|what| what.strikes_one_caller());
+    faults.filter_map(|what| roster.find(what.service()?)).any(|service| roster.covers(path).contains(&service))
 }
 
 fn cluster_of(facts: &Facts, host: usize) -> Vec<usize> {

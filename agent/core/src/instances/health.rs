@@ -55,7 +55,9 @@ pub struct Health {
 struct Trouble {
     low: Option<LowWeight>,
     run: Option<Run>,
+    /// When a bad call was last blamed on it, and when one was the fault of its process instead.
     blamed_at: Option<MonoTime>,
+    excused_at: Option<MonoTime>,
 }
 
 /// A weight that has been low, and has not fully returned.
@@ -78,8 +80,10 @@ impl Trouble {
         }
     }
 
+    /// The weight also counts the excused calls, so one blamed call beside those shows nothing.
     fn is_blamed(&self, now: MonoTime, within: Duration) -> bool {
-        self.blamed_at.is_some_and(|at| now.since(at) < within)
+        let is_recent = |at: Option<MonoTime>| at.is_some_and(|at| now.since(at) < within);
+        is_recent(self.blamed_at) && !is_recent(self.excused_at)
     }
 }
 
@@ -191,8 +195,8 @@ impl Health {
             || self.processes.suspects(instance)
     }
 
-    /// Records identical calls, and returns whether a review should follow soon. `counts` omits the calls that were overdue
-    /// before. A slow answer extends a run only if it `shows_fault`.
+    /// Records identical calls. `counts` omits those that were overdue before. A slow answer extends a run only if it
+    /// `shows_fault`.
     pub(super) fn record(
         &mut self,
         now: MonoTime,
@@ -200,7 +204,7 @@ impl Health {
         call @ (name, seen, calls): (&Instance, Observation, u32),
         counts: Counts,
         shows_fault: bool,
-    ) -> bool {
+    ) {
         let blamed = self.processes.record(now, process, call, counts.good > 0.0);
         let was_out = self.state(name) == State::Out;
         match seen {
@@ -210,7 +214,9 @@ impl Health {
             Observation::Answered { took, .. } => self.end(now, name, now.before(took.unwrap_or_default()), counts),
             // Another process will test it.
             _ if self.processes.is_at_fault(process) => {
-                self.troubles.entry(Instance::clone(name)).or_default().run.get_or_insert_with(|| Run::new(now));
+                let trouble = self.troubles.entry(Instance::clone(name)).or_default();
+                trouble.excused_at = Some(now);
+                trouble.run.get_or_insert_with(|| Run::new(now));
             }
             Observation::Failed { was_overdue } => {
                 self.failures = self.failures.saturating_add(if was_out { 0 } else { calls });
@@ -223,7 +229,7 @@ impl Health {
         if matches!(seen, Observation::Answered { .. }) {
             (self.answered, self.failures) = (self.answered + u64::from(calls), 0);
         }
-        self.blame(now, blamed) || was_out
+        self.blame(now, blamed);
     }
 
     /// Notes that a process begins a test, so that no other process or host makes one too.
@@ -255,7 +261,8 @@ impl Health {
                 (run.is_confirmed, run.is_named, run.is_known_to_peers) = (true, true, true);
                 self.unshared.insert(Instance::clone(name));
             }
-            of.state(now) != State::Healthy || of.is_blamed(now, REMEMBERED_FOR)
+            of.state(now) != State::Healthy
+                || of.blamed_at.max(of.excused_at).is_some_and(|at| now.since(at) < REMEMBERED_FOR)
         });
     }
 
@@ -265,7 +272,7 @@ impl Health {
         if !is_low && self.low_weight(name).is_none() {
             return;
         }
-        let Trouble { low, run, blamed_at } = self.troubles.entry(Instance::clone(name)).or_default();
+        let Trouble { low, run, blamed_at, .. } = self.troubles.entry(Instance::clone(name)).or_default();
         let low = low.get_or_insert(LowWeight { since: now, ..LowWeight::default() });
         (low.is_low, low.is_fault) = (is_low, low.is_fault || is_fault);
         // One call that hangs reduces a weight too.
@@ -300,16 +307,12 @@ impl Health {
         Some(run)
     }
 
-    /// Returns whether any of them has a low weight that awaits the blame.
-    fn blame(&mut self, now: MonoTime, instances: Vec<Instance>) -> bool {
-        let mut is_awaited = false;
+    fn blame(&mut self, now: MonoTime, instances: Vec<Instance>) {
         for instance in instances {
             let trouble = self.troubles.entry(instance).or_default();
             trouble.blamed_at = Some(now);
             trouble.run.iter_mut().for_each(Run::blame);
-            is_awaited |= trouble.low.is_some_and(|low| !low.is_fault);
         }
-        is_awaited
     }
 
     fn extend(&mut self, now: MonoTime, name: &Instance, counts: Counts) -> &mut Run {

@@ -111,7 +111,7 @@ impl Outliers {
         process: Process,
         call @ (name, seen, calls): (&Instance, Observation, u32),
         counts: Counts,
-    ) -> bool {
+    ) {
         let took = if let Observation::Answered { took, .. } = seen { took } else { None };
         let is_usual = took.is_some_and(|took| self.is_slow_by_design(name, took));
         let is_slow = self.health.low_weight(name).is_some_and(|of| of.is_low)
@@ -124,7 +124,7 @@ impl Outliers {
             recent.learn(took, answers);
         }
         self.total = self.total.saturating_add(new_calls.into());
-        self.health.record(now, process, call, counts, is_slow && !is_usual)
+        self.health.record(now, process, call, counts, is_slow && !is_usual);
     }
 
     pub(super) fn forget(&mut self, instance: &str) {

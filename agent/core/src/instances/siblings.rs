@@ -228,7 +228,7 @@ impl Siblings {
         };
         self.has_news |= counts.bad() > 0.0;
         *self.unshared.entry(Instance::clone(&name)).or_default() |= counts.bad() > 0.0 || *run > 0;
-        self.has_news |= self.outliers.record(now, process, (&name, observation, calls), counts);
+        self.outliers.record(now, process, (&name, observation, calls), counts);
         self.records.entry(name).or_default().add(now, observation, calls);
     }
 

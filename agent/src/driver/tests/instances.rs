@@ -109,9 +109,59 @@ fn one_process_at_a_time_is_asked_for_a_test_until_one_makes_it() {
     stand.chosen(&clients[0], "b", "failure", 1);
     let mut turns: Vec<_> = (0..25).map(|_| testers(&mut stand)).skip_while(Vec::is_empty).collect();
     turns.dedup();
-    assert_eq!(turns[..4], [[0], [1], [2], [0]]);
+    assert_eq!(turns[..4], [[0], [1], [0], [2]], "only the first makes calls");
     stand.chosen(&clients[1], "b", "failure", 1);
     assert!(testers(&mut stand).is_empty());
+}
+
+/// Returns the lines that mark instances, such as `out b`.
+fn marks(stand: &mut Stand, client: &Client) -> Vec<String> {
+    let lines = stand.lines(client, &["choosing payments 2"], false).into_iter();
+    lines.filter(|line| line[0] == "out" || line[0] == "test").map(|line| format!("{} {}", line[0], line[2])).collect()
+}
+
+/// `b` has failed twice, and is due for a test.
+fn with_instance_out(policy: &str) -> (Stand, Client) {
+    let (mut stand, client) = Stand::with_dead_instance(policy);
+    stand.lines(&client, &["lookup payments pay:80 0 a,b"], false);
+    stand.tests_after(&client, 10);
+    stand.chosen(&client, "b", "failure", 1);
+    stand.tests_after(&client, 45);
+    (stand, client)
+}
+
+#[test]
+fn an_instance_that_is_out_keeps_the_weight_that_other_balancers_follow() {
+    let (mut stand, client) = with_instance_out("");
+    assert_eq!(stand.weights(&client)["b"], 1_000_000);
+    assert_eq!(marks(&mut stand, &client), ["out b", "test b"]);
+    stand.lines(&client, &["testing payments b"], false);
+    stand.pass(SECOND);
+    assert_eq!(marks(&mut stand, &client), ["out b"]);
+    stand.chosen(&client, "b", "success", 1);
+    stand.pass(SECOND);
+    assert!(marks(&mut stand, &client).is_empty());
+}
+
+#[test]
+fn no_instance_is_out_in_shadow_mode_or_while_its_service_is_open() {
+    let (mut stand, client) = with_instance_out("enforce: 0%");
+    assert!(marks(&mut stand, &client).is_empty());
+    let (mut stand, client) = with_instance_out("");
+    stand.chosen(&client, "a", "failure", 30);
+    assert!(marks(&mut stand, &client).is_empty());
+}
+
+#[test]
+fn events_say_that_an_outlier_has_left_the_dns_answer_or_is_its_only_address() {
+    for (answer, end) in [("a,c", "has left the DNS answer"), ("b", "is the only address in the DNS answer")] {
+        let (mut stand, client) = with_instance_out("");
+        stand.lines(&client, &[&format!("lookup payments pay:80 0 {answer}")], false);
+        assert!(stand.tests_after(&client, 25).is_empty() && stand.explained().starts_with("payments: healthy"));
+        stand.tests_after(&client, 30);
+        let events = outlier_events(&stand, S, VERSIONS.max);
+        assert!(events[1].starts_with(&format!("payments/b outlier_over: it {end}, and")), "{events:?}");
+    }
 }
 
 fn outlier_events(stand: &Stand, service: &str, version: u16) -> Vec<String> {

@@ -89,7 +89,9 @@ impl WeighingAgent {
             WaitMessage::Attempt { frame, .. }
             | WaitMessage::Inner { frame, .. }
             | WaitMessage::Continued { frame, .. } => self.answer(frame, out),
+            WaitMessage::Testing { instance, .. } => self.hear(format!("testing {instance}")),
             WaitMessage::Report(_)
+            | WaitMessage::Lookup(_)
             | WaitMessage::Hold { .. }
             | WaitMessage::Release { .. }
             | WaitMessage::SecondAttempt(_)

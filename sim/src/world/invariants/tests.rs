@@ -60,7 +60,7 @@ fn every_invariant_is_in_the_result_once_and_says_what_it_is() {
     let names: Vec<String> = stand(2, vec![]).finish().invariants.into_iter().map(|it| it.name).collect();
     let expected = [
         "S1", "S2", "S4", "S5", "S6", "S7", "S8", "S12", "S13", "S14", "S15", "S16", "L1", "L2", "L3", "L4", "L5",
-        "L6", "L7", "L8", "L9", "L10", "L11", "L12", "V1",
+        "L6", "L7", "L8", "L9", "L10", "L11", "L12", "V1", "V2",
     ];
     assert_eq!(names, expected);
 }

@@ -8,7 +8,7 @@ use super::course::{Course, Trend};
 use super::score::{Edge, Score, Severity, TOLERANCE};
 use super::{Context, Subject, seconds};
 use crate::outcome::choice::repair_time;
-use crate::plan::{Fault, FaultKind};
+use crate::plan::Fault;
 use crate::world::facts::Facts;
 use crate::world::truth::Window;
 
@@ -20,8 +20,8 @@ pub(super) struct Row {
     since: Option<f64>,
     /// The cause and the progress.
     why: String,
-    /// Whether it names instances with a reduced weight, and each has really had a fault.
-    names_sick_instances: bool,
+    /// The start of the first fault of the instances that it names, if each has really had one.
+    sick_since: Option<f64>,
 }
 
 pub(super) struct RowCheck<'a> {
@@ -35,13 +35,13 @@ pub(super) struct RowCheck<'a> {
 impl Row {
     pub(super) fn of(summary: &ServiceSummary, facts: &Facts, now: Duration) -> Self {
         let (at, reduced) = (now.as_secs_f64(), &summary.reduced_instances);
+        let starts: Option<Vec<_>> = reduced.iter().map(|of| fault_start(facts, &of.name(), now)).collect();
         let why: Vec<_> = summary.cause.iter().chain(&summary.progress).map(String::as_str).collect();
         Self {
             verdict: summary.verdict,
             since: summary.lasted_ms.filter(|_| !summary.is_since_estimated).map(|lasted| at - seconds(lasted)),
             why: why.join("; "),
-            names_sick_instances: !reduced.is_empty()
-                && reduced.iter().all(|of| had_fault(facts, &format!("{}/{}", of.service, of.instance), now)),
+            sick_since: starts.and_then(|all| all.into_iter().min()).map(|start| start.as_secs_f64()),
         }
     }
 
@@ -67,11 +67,27 @@ impl<'a> RowCheck<'a> {
         self.check_trend(context, row, score);
         let Some(since) = row.since else { return };
         if row.verdict == Verdict::Healthy {
-            score.time(self.subject, context, Edge::End, since, &self.subject.course.troubles);
+            if !self.dates_repair(since) {
+                score.time(self.subject, context, Edge::End, since, &self.subject.course.troubles);
+            }
         } else if !self.subject.course.is_healthy(context.at) {
-            score.time(self.subject, context, Edge::Start, since, troubles);
+            // Callers that avoid a sick instance suffer only now and then, but its fault has no break.
+            let dates_instance = row.sick_since.is_some_and(|sick| (sick..troubles[0].start.start).contains(&since));
+            if !dates_instance {
+                score.time(self.subject, context, Edge::Start, since, troubles);
+            }
             self.check_start_stays(context, since, score);
         }
+    }
+
+    /// An instance that callers avoid is known to be repaired only at its next call.
+    fn dates_repair(&self, end: f64) -> bool {
+        let Subject { facts: Facts { truth, roster, .. }, path, .. } = self.subject;
+        let is_chosen = |name| roster.find(name).and_then(|instance| roster.chosen_from(instance)) == Some(path);
+        let faults = truth.faults().filter(|(fault, ..)| fault.what.service().is_some_and(is_chosen));
+        faults.filter_map(|(_, began, ended)| began.zip(ended)).any(|(began, ended)| {
+            (ended.as_secs_f64()..(ended + repair_time(ended - began)).as_secs_f64()).contains(&end)
+        })
     }
 
     fn check_verdict(&mut self, context: &Context, row: &Row, side: Option<&Course>, score: &mut Score) {
@@ -82,7 +98,7 @@ impl<'a> RowCheck<'a> {
             return;
         }
         // Callers that avoid a sick instance suffer nothing, but it is still sick.
-        if row.names_sick_instances && right.contains(&Verdict::Healthy) {
+        if row.sick_since.is_some() && right.contains(&Verdict::Healthy) {
             right.insert(Verdict::Degraded);
         }
         // Digests can tell a host about peers that do not answer.
@@ -127,15 +143,16 @@ impl<'a> RowCheck<'a> {
     }
 }
 
-/// Whether an instance has a fault, or its repair may not have been noticed yet. One that strikes a single caller is not its own.
-pub(super) fn had_fault(Facts { truth, roster, .. }: &Facts, instance: &str, now: Duration) -> bool {
-    let is_recent = |(fault, began, ended): (&Fault, Option<Duration>, Option<Duration>)| {
-        let is_own =
-            fault.what.service() == Some(instance) && !matches!(fault.what, FaultKind::PerHost { caller: Some(_), .. });
-        is_own && began.is_some_and(|began| began <= now && ended.is_none_or(|at| now <= at + repair_time(at - began)))
+/// Returns the start of an instance's fault, if that lasts or its repair may not have been noticed yet. A fault that strikes
+/// a single caller is not the instance's.
+pub(super) fn fault_start(Facts { truth, roster, .. }: &Facts, instance: &str, now: Duration) -> Option<Duration> {
+    let recent = |(fault, began, ended): (&Fault, Option<Duration>, Option<Duration>)| {
+        let is_own = fault.what.service() == Some(instance) && !fault.what.strikes_one_caller();
+        began.filter(|began| is_own && *began <= now && ended.is_none_or(|at| now <= at + repair_time(at - *began)))
     };
     let window = Window::before(now, repair_time(Duration::ZERO));
-    truth.faults().any(is_recent) || (0..roster.hosts()).any(|host| truth.blocks_calls(host, instance, window))
+    let is_cut_off = (0..roster.hosts()).any(|host| truth.blocks_calls(host, instance, window));
+    truth.faults().filter_map(recent).min().or(is_cut_off.then_some(now))
 }
 
 /// Where views are rare, two wrong ones in a row can be chance.

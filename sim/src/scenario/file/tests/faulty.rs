@@ -237,7 +237,7 @@ fn bounds_of_expect_have_the_units_of_their_metrics() {
          second_attempts, saved_requests, \
          needless_rejections, unserved_calls, served_share, unrelated_served, cost, spared_calls, \
          verdicts_in_trouble, right_verdicts, verdicts_in_health, false_alarms, start_error, end_error, moved_starts, \
-         wrong_trends, missing_failures, pings_per_interval, ping_gap, gossip_bytes_per_host_s, datagrams_per_host_s, digest_bytes_max, spread_p50, \
+         wrong_trends, missing_failures, wrong_outliers, pings_per_interval, ping_gap, gossip_bytes_per_host_s, datagrams_per_host_s, digest_bytes_max, spread_p50, \
           spread_p99, spread_max, fleet_spread, spread_datagrams_per_host or spread_bytes_per_host"
     );
     assert_eq!(of("overshoot: -1"), "expect.overshoot: expected a number such as 1.4, got '-1'");
