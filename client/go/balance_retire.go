@@ -89,13 +89,36 @@ func (c *balancedCall) end(call ended) {
 	c.origin.mutex.Lock()
 	defer c.origin.mutex.Unlock()
 	c.permit.endChoice(c.choice, call)
+	c.judgeOnce(call)
+}
+
+// judgeOnce needs the origin's mutex.
+func (c *balancedCall) judgeOnce(call ended) {
 	if !c.isJudged {
 		c.isJudged = true
 		c.judge(c.outcomeForConnection(call))
 	}
 }
 
-// breakStream takes the failure or timeout of a stream whose call has ended. The receiver may be nil.
+// beginStream judges the connection by the headers, and leaves the address to the call's end. The receiver may be nil.
+func (c *balancedCall) beginStream() {
+	if c != nil {
+		c.origin.mutex.Lock()
+		defer c.origin.mutex.Unlock()
+		c.judgeOnce(ended{Outcome: Outcome{Result: Success}})
+	}
+}
+
+// addStall reports the stall of a stream whose call has ended. The receiver may be nil.
+func (c *balancedCall) addStall(call ended) {
+	if c != nil {
+		c.origin.mutex.Lock()
+		defer c.origin.mutex.Unlock()
+		c.choice.failInside(call)
+	}
+}
+
+// breakStream takes the failure, timeout or stall of a stream. The receiver may be nil.
 func (c *balancedCall) breakStream() {
 	if c != nil {
 		c.origin.mutex.Lock()

@@ -91,13 +91,15 @@ func (d *download) Read(buffer []byte) (int, error) {
 	if err != nil && err != io.EOF {
 		return n, d.exchange.fail(err, "connection_closed")
 	}
+	if err == io.EOF {
+		d.exchange.stream.end(streamComplete)
+	}
 	d.turn(false)
 	// The context may have ended during this read.
 	if err == io.EOF || d.exchange.request.Context().Err() != nil {
 		d.exchange.endIfUnread()
 	}
 	if err == io.EOF {
-		d.exchange.stream.end(streamComplete)
 		d.exchange.release()
 	}
 	return n, err
@@ -132,6 +134,7 @@ func (d *download) Close() error {
 func (e *exchange) endIfUnread() {
 	e.locked(func() {
 		if !e.pace.isWaiting {
+			e.stream.end(streamClosed)
 			e.end(Outcome{Result: Success})
 		}
 	})

@@ -114,7 +114,7 @@ func responseIn(result any) *http.Response {
 func (s *Service) classifyCall(ctx context.Context, err error, permit *permitState) ended {
 	outcome := s.classify(ctx, err)
 	result := permit.callersResult(err)
-	if result == Cancelled || result == Abandoned && outcome.Result == Failure && !outcome.isChosen {
+	if result == Cancelled || !outcome.isChosen && (result == Timeout || result == Abandoned && outcome.Result == Failure) {
 		return ended{Outcome: Outcome{Result: result}}
 	}
 	return outcome

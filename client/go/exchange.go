@@ -35,7 +35,6 @@ type exchange struct {
 	redirect               *http.Response // The response, if the caller may follow it.
 	status                 string         // The kind of an ignored status.
 	hasResponded, hasEnded bool
-	isStream               bool
 	closedAs               Result      // Set when the caller closes the body: Abandoned if it had stalled, or else Cancelled.
 	timeout                *time.Timer // Limits the wait for the response, and then each wait for its body.
 	idle                   *time.Timer // Returns the call's slot if the body is not being read.
@@ -99,15 +98,19 @@ func (e *exchange) fail(err error, kind string) error {
 		result = Abandoned
 	}
 	isBroken := result == "" && outcome.Result == Failure && e.sourceErr == nil
-	if e.isStream && e.closedAs == "" && (isBroken || result == Timeout) {
+	end := streamClosed
+	if isBroken {
+		end = streamBroken
+	} else if cmp.Or(result, outcome.Result) == Timeout {
+		end = streamTimedOut
+	}
+	hasStalled := e.stream.end(end)
+	if hasStalled || e.stream != nil && e.closedAs == "" && (isBroken || result == Timeout) {
 		e.balanced.breakStream()
 	}
-	if isBroken {
-		e.stream.end(streamBroken)
-	} else {
-		e.stream.end(streamClosed)
-	}
 	switch {
+	case hasStalled:
+		e.permit.blameCaller(err, Timeout)
 	case e.sourceErr != nil:
 		e.permit.blameCaller(err, Cancelled)
 		e.end(Outcome{Result: Cancelled})
@@ -145,6 +148,9 @@ func (e *exchange) release() {
 func (e *exchange) releaseLocked() {
 	e.leavePlace()
 	e.balanced.release()
+	if e.unwatch != nil {
+		e.unwatch()
+	}
 	if e.cancel != nil {
 		e.timeout.Stop()
 		e.cancel(nil)
@@ -180,14 +186,12 @@ func (e *exchange) receive(response *http.Response) {
 	} else {
 		response.Body = &download{ReadCloser: response.Body, exchange: e, isStream: isStream}
 	}
-	if e.isStream = isStream; isStream {
-		e.balanced.end(ended{Outcome: outcome})
-	}
 	switch {
 	case isStream && !isComplete:
-		e.permit.nearestChoice().rest(false)
-		e.stream, e.hasEnded = e.permit.watchStream(e.request.Context()), true
+		e.stream, e.hasEnded = watchStream(e.permit, e.balanced), true
+		e.unwatch = context.AfterFunc(e.request.Context(), e.endIfUnread)
 	case isStream:
+		e.balanced.end(ended{Outcome: outcome})
 		e.permit.established()
 	case isComplete || outcome.Result != Success || response.ContentLength == 0 || e.request.Method == http.MethodHead:
 		e.end(outcome)
@@ -205,6 +209,7 @@ func (e *exchange) receive(response *http.Response) {
 func (e *exchange) turn(isWaiting bool) {
 	isWaiting = isWaiting && interruption(e.request.Context()) == "" && !e.hasTimedOut.Load()
 	e.pace.turn(isWaiting)
+	e.stream.turn(isWaiting)
 	e.recount()
 	if !e.hasEnded {
 		e.permit.setWaiting(isWaiting)

@@ -85,7 +85,7 @@ type fakeAgent struct {
 }
 
 type fakeBreaker struct {
-	strikes
+	eventStreams
 	agent                           *fakeAgent
 	isOpen, isForced                bool
 	threshold, failures, rejections int

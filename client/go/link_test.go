@@ -101,13 +101,13 @@ func TestLocalBreakerExcusesFullPoolWhileServiceAnswers(t *testing.T) {
 }
 
 func TestOnlySuccessiveEarlyBreaksAreStrikes(t *testing.T) {
-	var counted strikes
+	var streams eventStreams
 	for index, row := range []struct {
 		age, silence time.Duration
 		want         int64
 	}{{6 * time.Second, 0, 0}, {3 * time.Second, 3 * time.Second, 0}, {0, 0, 1}, {time.Second, 0, 1}, {0, 0, 2}} {
-		(&streamWatch{strikes: &counted, began: now() - row.age, lastData: now() - row.silence}).end(streamBroken)
-		if got := counted.count.Load(); got != row.want {
+		(&streamWatch{streams: &streams, streamProgress: streamProgress{began: now() - row.age}, lastData: now() - row.silence}).end(streamBroken)
+		if got := streams.strikes.count.Load(); got != row.want {
 			t.Error(index, got)
 		}
 	}

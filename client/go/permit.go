@@ -35,8 +35,10 @@ type permitState struct {
 	plain                             *decision // The copy that has allowed the call in an ample pool. Nil once a guard has run inside it.
 	slot                              *slot     // Nil before the first inner call, and after the end.
 	provisional                       *provisional
-	callersErrs                       []callersErr // The latest errors that an inner guard has found to be the caller's own.
+	innerStreams                      *eventStreams // Those of the latest event stream inside this guard, or nil.
+	callersErrs                       []callersErr  // The latest errors that an inner guard has found to be the caller's own.
 	isLent, hasInnerFailure, hasEnded bool
+	hasLeftLoan                       bool  // It has ended before its stream, which hands the grant back to the next lender.
 	innerWaiters                      int32 // The related calls inside this one that wait for a permit.
 }
 
@@ -74,7 +76,7 @@ type ledger interface {
 	// report returns the call as it was counted.
 	report(terms *terms, call ended) ended
 	isCurrent(g *grant) bool
-	streamStrikes() *strikes
+	httpStreams() *eventStreams
 	httpTraffic() *httpparts.Traffic
 }
 
@@ -221,6 +223,12 @@ func (p *permitState) end(call ended) {
 	}
 	own, hasEnded, hasInnerFailure := p.held, p.hasEnded, p.hasInnerFailure
 	isOwnAnswer := p.answersItself()
+	if p.innerStreams != nil && !hasEnded {
+		if p.hasLeftLoan = p.isLent && p.borrows && call.Result == Success; call.isFailure() {
+			p.innerStreams.noteTrouble()
+		}
+	}
+	hasLeftLoan := p.hasLeftLoan
 	if !call.isFailure() || hasInnerFailure {
 		switch {
 		case p.isLent:
@@ -245,7 +253,7 @@ func (p *permitState) end(call ended) {
 	if hasLost {
 		own.grant.settle(&call) // Or else the lender would report the winner's result with it.
 	}
-	if p.outer == nil || !p.outer.takeBack(p.borrows, own, call, hasInnerFailure) {
+	if hasLeftLoan || p.outer == nil || !p.outer.takeBack(p.borrows, own, call, hasInnerFailure) {
 		own.grant.settle(&call)
 	}
 	if isOwnAnswer {
@@ -259,6 +267,9 @@ func (p *permitState) takeBack(wasLent bool, inner held, call ended, hasInnerFai
 	defer p.mutex.Unlock()
 	p.watched.noteInner(call.Outcome)
 	p.hasInnerFailure = p.hasInnerFailure || hasInnerFailure || call.isFailure()
+	if wasLent && p.hasLeftLoan {
+		return p.outer.takeBack(true, inner, call, p.hasInnerFailure)
+	}
 	if !wasLent || p.hasEnded {
 		return false
 	}
@@ -280,7 +291,7 @@ func (p *permitState) takeBack(wasLent bool, inner held, call ended, hasInnerFai
 // callersErr is an error that the caller's own act has caused.
 type callersErr struct {
 	err    error
-	result Result // Abandoned if the caller was waiting for the service, and otherwise Cancelled.
+	result Result // Timeout for a stalled stream, Abandoned for any other wait for the service, and otherwise Cancelled.
 }
 
 // callersErrsMax bounds the memory of a guard that runs for long.

@@ -57,6 +57,7 @@ type poolUse struct {
 	hasAnswered      bool
 	undecided        int64 // The held workers whose calls wait for the breaker's decision, outside of a kept slot.
 	idleSlots        int64 // The slots that guards keep, without a held worker of this name in them.
+	stalledStreams   int64 // The held workers of streams, which take no slot.
 	mode             string
 	maxConcurrent    int64
 	queue            list.List     // Of *waiter.

@@ -322,3 +322,16 @@ func TestRestartThatThePoolRidesOutLosesNoCall(t *testing.T) {
 		t.Error(err)
 	}
 }
+
+func TestStalledStreamHoldsAWorkerButNoSlot(t *testing.T) {
+	p := newTestPool(t)
+	p.receive(fields{"limits", "pay", "enforce", "1"})
+	stream := beginStreamCall(p.hold(context.Background(), "pay", 1), nil)
+	stream.postpone(false, false)
+	p.expectUse(0, 0)
+	stream.setInFlight(true)
+	p.expectUse(1, 0)
+	if err := (&worker{use: &p.tallies["pay"].use}).checkLimit(p.tallies["pay"]); err != nil {
+		t.Error(err)
+	}
+}

@@ -1,153 +1,174 @@
 package breakerd
 
-// Finds the services whose streams break early, as "Streams" in agent/docs/lines.md specifies.
+// Follows an HTTP stream from its headers, and decides when and how it counts.
 
 import (
-	"context"
 	"sync"
-	"sync/atomic"
 	"time"
 )
 
-const (
-	earlyWithin    = 5 * time.Second
-	idleAfter      = 2 * time.Second
-	strikesToDefer = 2
-	closesToClear  = 2 // An SDK that closes each response after its last event never shows a clean end.
-)
+const streamReviewInterval = 100 * time.Millisecond
 
-type streamEnd int
-
-const (
-	streamComplete streamEnd = iota
-	streamLasted
-	streamClosed // By the caller.
-	streamBroken
-	streamIdle // Broken after a silence.
-)
-
-// strikes counts the early breaks of one service.
-type strikes struct {
-	mutex  sync.Mutex
-	count  atomic.Int64
-	closes int
-	last   time.Duration
-}
-
-func (s *strikes) streamStrikes() *strikes { return s }
-
-func (s *strikes) recordStream(end streamEnd, began time.Duration) {
-	s.mutex.Lock()
-	defer s.mutex.Unlock()
-	if end == streamBroken {
-		s.closes = 0
-	}
-	switch {
-	case began <= s.last || end == streamIdle:
-	case end == streamBroken:
-		s.count.Add(1)
-		s.last = now()
-	case end != streamClosed:
-		s.count.Store(0)
-	case s.count.Load() >= strikesToDefer:
-		if s.closes++; s.closes >= closesToClear {
-			s.count.Store(0)
-		}
-	}
-}
-
-// streamWatch follows one stream from its headers. Its methods accept a nil receiver.
+// streamWatch follows one stream. Its methods accept a nil receiver, except those that need the mutex.
 type streamWatch struct {
-	strikes *strikes
-	began   time.Duration
-	report  func(streamEnd) // Nil unless the call is deferred.
+	streams     *eventStreams
+	countsBreak bool // An early break is a failure.
 
-	mutex    sync.Mutex
-	lastData time.Duration
-	timer    *time.Timer
-	unwatch  func() bool
-	hasEnded bool
+	mutex sync.Mutex
+	call  streamCall
+	streamProgress
+	lastData             time.Duration
+	timer                *time.Timer // Nil if neither the call nor a strike waits for this stream.
+	isOverdue            bool
+	hasRecordedStrike    bool
+	hasEnded, hasStalled bool
 }
 
-// watchStream is like established, for a stream whose end can be seen. While the service's streams break, that end is
-// the outcome.
-func (p *permitState) watchStream(ctx context.Context) *streamWatch {
-	p.mutex.Lock()
-	g := p.grant
-	p.mutex.Unlock()
-	if g == nil || p.isLate {
-		p.established()
-		return nil
+// watchStream is like established, for a stream whose reads can be seen. It defers the report while the service's streams
+// break, or if this one can stall.
+func watchStream(p *permitState, balanced *balancedCall) *streamWatch {
+	w := &streamWatch{call: beginStreamCall(p, balanced)}
+	if w.call.grant == nil || p.isLate {
+		w.call.establish()
+		w.hasEnded = true
+		return w
 	}
-	w := &streamWatch{strikes: g.ledger.streamStrikes(), began: now(), lastData: now()}
-	count := w.strikes.count.Load()
-	if count >= strikesToDefer {
-		w.report = p.deferStream(g)
+	w.mutex.Lock()
+	defer w.mutex.Unlock()
+	w.streams, w.began, w.lastData = w.call.grant.ledger.httpStreams(), now(), now()
+	w.call.tellGuards(w.streams)
+	strikes := w.streams.strikes.count.Load()
+	w.countsBreak = strikes >= strikesToDefer
+	isRecovering := w.call.grant.isRecovering()
+	isSuspect := isRecovering && (w.streams.stalls() || w.streams.isTroubled())
+	if w.countsBreak || isSuspect || !isRecovering && w.streams.assess(w.streamProgress, w.began).canStall {
+		w.call.postpone(isRecovering, isSuspect)
+		w.review(w.began)
 	} else {
-		p.established()
+		w.call.establish()
 	}
-	if count > 0 {
-		w.mutex.Lock()
-		defer w.mutex.Unlock()
-		w.timer = time.AfterFunc(earlyWithin, func() { w.end(streamLasted) })
-		w.unwatch = context.AfterFunc(ctx, func() { w.end(streamClosed) })
+	if w.call.isDeferred || strikes > 0 {
+		w.timer = time.AfterFunc(streamReviewInterval, w.tick)
 	}
 	return w
 }
 
-// deferStream keeps the call open, but not in flight, and returns the function that ends it.
-func (p *permitState) deferStream(g *grant) func(streamEnd) {
-	call := p.soFar(Outcome{Result: Success}, 0)
-	p.mutex.Lock()
-	p.noteResponse()
-	p.provisional = nil
-	p.mutex.Unlock()
-	g.setResting(true)
-	if p.holdsSlot() && g.state.CompareAndSwap(grantWaiting, grantReturned) {
-		g.ledger.report(g.terms, ended{Outcome: Outcome{Result: Cancelled}})
-		g.worker.returnSlot()
-	}
-	return func(end streamEnd) {
-		if end == streamBroken {
-			call.Outcome = Outcome{Result: Failure, Kind: "stream_broken"}
+// turn begins or ends the wait of a read.
+func (w *streamWatch) turn(isWaiting bool) {
+	w.update(func(at time.Duration) {
+		if w.waitingSince = 0; isWaiting {
+			w.waitingSince = at
 		}
-		// An enclosing guard may run for as long as the stream.
-		if end == streamLasted || g.isRecovering() {
-			g.settle(&call)
-		}
-		p.end(call)
-	}
+	})
 }
 
 func (w *streamWatch) noteData() {
-	if w != nil {
-		w.mutex.Lock()
-		defer w.mutex.Unlock()
-		w.lastData = now()
-	}
+	w.update(func(at time.Duration) {
+		if w.streams.learnData(w.streamProgress, at); w.firstData == 0 {
+			w.firstData = at
+		}
+		w.lastData, w.waitingSince = at, 0
+	})
 }
 
-// end counts only the first time.
-func (w *streamWatch) end(end streamEnd) {
+func (w *streamWatch) tick() {
+	w.update(func(at time.Duration) {
+		if at-w.began >= earlyWithin {
+			w.recordStrike(streamLasted)
+		}
+		if w.call.isDeferred || !w.hasRecordedStrike {
+			w.timer.Reset(streamReviewInterval)
+		}
+	})
+}
+
+// update changes a stream that is still open, and then reviews it.
+func (w *streamWatch) update(change func(at time.Duration)) {
 	if w == nil {
 		return
 	}
 	w.mutex.Lock()
 	defer w.mutex.Unlock()
+	if at := now(); !w.hasEnded {
+		change(at)
+		w.review(at)
+	}
+}
+
+// end counts only the first time. It returns whether the stream has stalled.
+func (w *streamWatch) end(end streamEnd) bool {
+	if w == nil {
+		return false
+	}
+	w.mutex.Lock()
+	defer w.mutex.Unlock()
 	if w.hasEnded {
-		return
+		return w.hasStalled
 	}
 	if w.hasEnded = true; w.timer != nil {
 		w.timer.Stop()
-		w.unwatch()
 	}
-	if now()-w.began >= earlyWithin {
+	at := now()
+	if w.hasStalled = w.streams.isStall(w.streamProgress, end, at); !w.hasStalled {
+		w.streams.learnEnd(w.streamProgress, end, at)
+	}
+	if at-w.began >= earlyWithin {
 		end = streamLasted
-	} else if end == streamBroken && now()-w.lastData > idleAfter {
+	} else if end == streamBroken && at-w.lastData > idleAfter {
 		end = streamIdle
 	}
-	w.strikes.recordStream(end, w.began)
-	if w.report != nil {
-		w.report(end)
+	w.recordStrike(end)
+	w.setRisk(stallRisk{})
+	switch {
+	case w.hasStalled:
+		w.streams.noteTrouble()
+		w.call.stall(w.wait(at))
+	case !w.call.isDeferred:
+	case end == streamBroken && w.countsBreak:
+		w.call.end(ended{Outcome: Outcome{Result: Failure, Kind: "stream_broken"}, took: w.call.answer.took})
+	default:
+		w.succeed(at)
+	}
+	return w.hasStalled
+}
+
+// review reports a deferred stream that has passed, or else counts its wait. It needs the mutex, as do the methods below.
+func (w *streamWatch) review(at time.Duration) {
+	if !w.call.isDeferred {
+		return
+	}
+	risk, hasLasted := w.streams.assess(w.streamProgress, at), at-w.began >= earlyWithin
+	// A stream that nobody reads may have been dropped.
+	if hasLasted && w.waitingSince == 0 || !risk.canStall && (hasLasted || !w.countsBreak) {
+		w.setRisk(stallRisk{})
+		w.succeed(at)
+	} else {
+		w.setRisk(risk)
+	}
+}
+
+// succeed leaves the last word to an enclosing guard. That may run for as long as the stream, so a service that is
+// recovering, or whose streams break, waits only for a limited time.
+func (w *streamWatch) succeed(at time.Duration) {
+	c, left := &w.call, earlyWithin-(at-w.began)
+	if c.awaitsGuard && w.firstData != 0 {
+		w.streams.notePassed()
+	}
+	if c.end(c.answer); c.awaitsGuard && left > 0 {
+		c.settleAfter(left)
+	} else if c.isRecovering || w.countsBreak && left <= 0 {
+		c.grant.settle(&c.answer)
+	}
+}
+
+func (w *streamWatch) setRisk(risk stallRisk) {
+	setCounted(&w.streams.overdue, &w.isOverdue, risk.isOverdue)
+	w.call.setInFlight(risk.isInFlight)
+}
+
+func (w *streamWatch) recordStrike(end streamEnd) {
+	if !w.hasRecordedStrike {
+		w.hasRecordedStrike = true
+		w.streams.strikes.recordStream(end, w.began)
 	}
 }

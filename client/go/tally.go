@@ -44,7 +44,7 @@ type tally struct {
 	drilledUntil atomic.Int64
 	streams      callparts.StreamHistory
 	traffic      httpparts.Traffic
-	strikes
+	eventStreams
 	status   status
 	fallback fallbackStore
 

@@ -17,6 +17,11 @@ import (
 // truncated response is a failure. A stream is a success once it is established. Once two streams of a service in turn
 // have broken early, the next ones count when they end or have lasted 5 s, and an early break is a failure.
 //
+// A stream that stalls is a timeout once the caller gives up in a read, and is in flight until then. That applies before
+// its first data if the service's recent streams have sent theirs within 5 s, and afterwards if they usually end by
+// themselves. Such a service's streams count when they end or have lasted 5 s, and its quiet subscriptions need a name of
+// their own. To count error events, put the request and its reading into [Do] for the same service.
+//
 // A quiet stream or an unread body does not delay recovery. A body that is not read for a second returns its slot of
 // max_concurrent. A failed upload source, a cancellation while data flows and a late Close do not count against the
 // service, and the latency leaves out the caller's time. The policy's timeout limits the wait for the response, and

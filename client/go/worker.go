@@ -22,6 +22,7 @@ type worker struct {
 	// service also in that one's count.
 	inner, innerSiblings          int32
 	isHeld, isUndecided, hasEnded bool
+	hasReturnedSlot               bool
 }
 
 // outerWorker returns the worker of the nearest running guard for an unrelated name, or nil.
@@ -124,7 +125,7 @@ func (w *worker) checkLimit(t *tally) error {
 	u := w.use
 	u.pool.mutex.Lock()
 	most := u.maxConcurrent
-	isAllowed := most == 0 || w.slot.countsFor(u) || u.held.Load()-u.undecided+u.idleSlots < most
+	isAllowed := most == 0 || w.slot.countsFor(u) || u.held.Load()-u.undecided-u.stalledStreams+u.idleSlots < most
 	if isAllowed {
 		w.setDecided()
 	}
@@ -186,12 +187,15 @@ func (w *worker) end(call ended) {
 	borrowed.takeBack()
 }
 
-// returnSlot lets another inner call use the outer guard's slot, while this one stays open.
+// returnSlot lets another call use the slot, also that of an outer guard, while this one stays open.
 func (w *worker) returnSlot() {
+	if w.use == nil {
+		return
+	}
 	var borrowed *slot
 	w.use.pool.change(func() {
 		w.setHeld(false)
-		borrowed, w.slot = w.slot, nil
+		borrowed, w.slot, w.hasReturnedSlot = w.slot, nil, true
 	})
 	borrowed.takeBack()
 }
@@ -240,6 +244,8 @@ func (w *worker) setHeld(isHeld bool) {
 	}
 	if w.slot.countsFor(w.use) {
 		w.use.idleSlots -= change
+	} else if w.hasReturnedSlot {
+		w.use.stalledStreams += change
 	}
 	if w.innerSiblings > 0 {
 		w.use.service.rest.Add(-change)
