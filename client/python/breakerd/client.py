@@ -44,6 +44,7 @@ from .call.admission import Undecided
 from .call.attempt import Attempt
 from .call.attempt_scope import is_inside_attempt
 from .call.page import SHARE, TRACKING, Slot, Tally, purpose_of
+from .call.stalls import Histories
 from .call.strikes import Strikes
 from .choose.choice import Choice
 from .choose.instances import Instances
@@ -216,6 +217,7 @@ class Client:
         self._lateness: dict[str, Lateness] = {}
         self._upstreams = Upstreams()
         self._strikes = Strikes()
+        self._histories = Histories()
         self._queues = Queues()
         self._accounts.reset()
         self._events.reset()

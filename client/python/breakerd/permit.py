@@ -16,6 +16,7 @@ from .base.timer import STREAM_WAIT, timer
 from .base.wire import CALL_US_MAX, KIND_MAX
 from .call.attempt_scope import attempt_scope
 from .call.own_queue import OwnQueue
+from .call.stalls import Histories
 from .call.strikes import Strikes
 from .outcome.causes import attribute, leaves, rejection_in
 from .outcome.classifier import Classifier
@@ -67,6 +68,9 @@ class Target(Protocol):
     def prompt_streams(self) -> dict[tuple[str, object], int]: ...
     @property
     def strikes(self) -> Strikes: ...
+    @property
+    def histories(self) -> Histories: ...
+    def count_in_flight(self, permit: Permit) -> object: ...
     def note_inner_guard(self) -> None: ...
     def report_without_permit(self, call: Call) -> None: ...
 
@@ -293,15 +297,19 @@ class Permit:
         self._end(*GOOD, took_us)
 
     def _defer(self, took_us: int | None) -> None:
-        """Frees the worker and the slot of a stream that is reported later. A recovering service's permit is kept."""
+        """Frees the slot of a resting stream that is reported later. A recovering service's permit is kept."""
         self._unwatch()
         original, service = self._original(), self._service()
-        worker, original._worker = original._worker, None
-        if worker is not None:
-            worker.end(SUCCESS, took_us)
+        request, self._request = self._request, None
+        if request is not None:
+            self._note_progress(request, took_us)
+        if original._worker is not None:
+            original._worker.answer(took_us)
         if service is not None and original._is_tracked and original._probe is None:
             original._deliver(UNUSED)
             original._tell, original._is_tracked = Word(service.report_without_permit), False
+        for tell in filter(None, (self._tell, original._tell)):
+            tell.if_dropped = (SUCCESS, took_us, None, SERVICE, ())
 
     def _release(self, outcome: Outcome, took_us: int | None) -> None:
         """Reports a probe or a call in a ramp now, so that the end of the call no longer counts."""

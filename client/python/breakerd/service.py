@@ -20,7 +20,7 @@ from .base.proxy import GeneratorFunction
 from .base.wire import PICK_AGENT, PICK_CLIENT, Answer
 from .cache.sharing import CacheScope
 from .call import holding, inner, nesting
-from .call.admission import Admission, Owner, Undecided, spare_worker
+from .call.admission import Admission, Owner, Undecided, report_use, spare_worker
 from .call.answers import awaited, followed
 from .call.own_queue import OwnQueue
 from .call.page import (
@@ -38,6 +38,7 @@ from .call.page import (
     purpose_of,
     seconds_until,
 )
+from .call.stalls import Histories
 from .call.strikes import Strikes
 from .events import Events, Source
 from .fallback import Answer as FallbackAnswer
@@ -66,6 +67,7 @@ class AgentClient(Owner, RetrySource, RuleSource, Source, Protocol):
     _hanging_streams: dict[str, int]
     _prompt_streams: dict[tuple[str, object], int]
     _strikes: Strikes
+    _histories: Histories
 
     def ask(self, service: Service, pick: int) -> Permit: ...
     def resume(self, service: Service) -> Tally | None: ...
@@ -170,6 +172,11 @@ class Service:
     def strikes(self) -> Strikes:
         """The client's record of broken streams."""
         return self._client._strikes
+
+    @property
+    def histories(self) -> Histories:
+        """What the client knows about the pace of streams."""
+        return self._client._histories
 
     def acquire(self) -> Permit:
         """Returns a permit for one call, or raises `Rejected`. If the agent does not answer, the call is allowed.
@@ -484,6 +491,17 @@ class Service:
     def report_without_permit(self, call: Call) -> None:
         """Reports a call for which the agent holds no permit."""
         self._client._report_without_permit(self.path, call)
+
+    def count_in_flight(self, permit: Permit) -> object:
+        """Shows the agent a deferred stream that has resumed, for as long as the result is kept. This needs the pools' lock."""
+        if worker := permit._worker:
+            if worker.account.pool.size.group and not permit._is_tracked:
+                self._client._accounts.local_calls.add(worker)
+            report_use(self._client, worker.account)
+        if permit._is_tracked or isinstance(permit, PagePermit):
+            return permit
+        tally = self.placed or self._client.resume(self)
+        return tally.turn(word).moment if tally and (word := tally.slot.live_word()) else permit
 
     def note_inner_guard(self) -> None:
         """Notes that a guard has run inside a permit that is held without `with`."""

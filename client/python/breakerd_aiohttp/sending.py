@@ -24,6 +24,8 @@ from breakerd.http.stream_body import StreamBody
 from breakerd.outcome.outcomes import NOT_MADE, is_interruption
 from breakerd.outcome.results import ABANDONED, SERVICE
 
+from .streams import StreamWatch
+
 
 class Sending(Exchange):
     """The connector finds it in `sending`. aiohttp shows a middleware no progress of an upload, so a long one is not timed."""
@@ -88,7 +90,7 @@ class Sending(Exchange):
     def _follow(self, request: ClientRequest, response: ClientResponse) -> None:
         if not self._is_timed:
             self.permit._began = None
-        reading = self.respond(response.status, response.headers)
+        reading, session = self.respond(response.status, response.headers), request.session
         if isinstance(reading, Redirect):
             with suppress(ValueError):
                 reading.wait_for(
@@ -96,16 +98,15 @@ class Sending(Exchange):
                 )
                 # aiohttp follows without yielding to the event loop, unless it reads the environment in a thread.
                 loop = asyncio.get_running_loop()
-                loop.call_later(ENVIRONMENT_WAIT, reading.stop) if request.session.trust_env else loop.call_soon(reading.stop)
+                loop.call_later(ENVIRONMENT_WAIT, reading.stop) if session.trust_env else loop.call_soon(reading.stop)
             reading.end()
+        elif isinstance(reading, StreamBody):
+            vars(response)["_breakerd_end"] = StreamWatch(response.content, reading, lambda: session.closed).end
         elif response.content.is_eof():
             reading.end()
         else:
-            session = request.session
             progress = _Progress(response, self.permit, reading, lambda: session.closed)
-            # An event stream is reported at once, and may stay open for hours.
-            if not isinstance(reading, StreamBody):
-                progress.follow(response)
+            progress.follow(response)
             vars(response)["_breakerd_end"] = progress.end
 
 

@@ -58,6 +58,7 @@ from breakerd.base.hosts import host_name
 from breakerd.call.reading import Reading
 from breakerd.http.exchange import Exchange, Gate, sending
 from breakerd.http.redirects import Redirect, leading_to
+from breakerd.http.stream_body import StreamBody
 from breakerd.repeat.contender import NoRoomError
 from breakerd.request_marks import may_repeat
 from breakerd.wait.waiting import checked_wait
@@ -221,10 +222,13 @@ def _body_class(kind: type) -> type:
 
 
 def _read(raw: Any, method: Callable[..., Any], *args: Any, **options: Any) -> Any:
-    with raw._breakerd_reading:
+    reading = raw._breakerd_reading
+    with reading:
         piece = method(raw, *args, **options)
+    if isinstance(reading, StreamBody) and (piece or not raw.isclosed()):
+        reading.pause()
     if raw.isclosed():
-        raw._breakerd_reading.end()
+        reading.end()
     return piece
 
 

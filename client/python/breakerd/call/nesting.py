@@ -110,6 +110,16 @@ def outer_permit(path: str, is_guard: bool) -> Permit | None:
     return _related(enclosing(), path) or (holder_of(path) if is_guard else None)
 
 
+def guards_around(path: str) -> list[SharedPermit]:
+    """Returns the related guards that share their permits with the running code."""
+    guards: list[SharedPermit] = []
+    guard = outer_permit(path, True)
+    while guard and guard._scope and len(guards) < DEPTH_MAX and isinstance(shared := guard._scope.shared, SharedPermit):
+        guards.append(shared)
+        guard = _related(shared._outer, shared._service.path)
+    return guards
+
+
 def may_borrow(path: str) -> bool:
     """Returns whether the running code has a permit for this service, a parent or an instance."""
     return enclosing()._moment is not None and bool(_related(enclosing(), path) or holder_of(path))
@@ -216,6 +226,7 @@ class SharedPermit:
     """The permit of a guard that has inner guards."""
 
     slot: HeldSlot | None = None
+    on_failure: Callable[[], None] | None = None  # Set if an inner call is a stream.
 
     def __init__(self, permit: Permit, outer: Permit | None, observer: Observer | None, *, is_guard: bool) -> None:
         self._observer = observer
@@ -227,7 +238,7 @@ class SharedPermit:
         self._is_lent = False
         self._is_handing_over = False  # Whether an agent's permit was returned unused, and none has replaced it yet.
         self._has_inner_failure = False  # Whether an inner guard failed or was refused.
-        self._has_ended = False
+        self.has_ended = False
         self._waiters = 0  # The inner guards that wait for a permit.
         self._separate_calls = 0  # The inner guards in flight with permits of their own.
         self._honoured_failures = 0  # In a row.
@@ -248,7 +259,7 @@ class SharedPermit:
         target = inner if len(inner.path) > len(self._service.path) else self._service
         with lock[0]:
             is_entitled = not isinstance(obtain, Unentitled) and self._entitles(target)
-            is_separate = self._is_lent or self._has_ended or (not is_entitled and target._is_open())
+            is_separate = self._is_lent or self.has_ended or (not is_entitled and target._is_open())
             self.was_honoured = False
             permit, pending = self._permit, self._pending
             if not is_separate:
@@ -275,8 +286,10 @@ class SharedPermit:
 
     def end(self, call: Call) -> None:
         """Takes the outer guard's outcome."""
+        if self.on_failure and call[0] in FAILURES:
+            self.on_failure()
         with lock[0]:
-            self._has_ended = True
+            self.has_ended = True
             if self.slot:
                 self.slot.close()
             outcome: Call | None = call
@@ -365,7 +378,7 @@ class SharedPermit:
             elif call[2] in LOSSES:
                 # The winner has its own permit, so the outer guard's success would count twice.
                 self._pending = self._pending or call
-            if call[0] not in FAILURES and not self._has_ended and not self._waiters:
+            if call[0] not in FAILURES and not self.has_ended and not self._waiters:
                 self.set_resting(False)
                 return
             permit, pending, self._permit, self._pending = self._permit, self._pending, None, None

@@ -117,6 +117,13 @@ class Account(Level):
         while worker := self.pop_idle():
             worker.release()
 
+    def hand_over(self) -> None:
+        """Admits the calls that wait for a worker or a connection, if they now have room."""
+        if self.pool.waiting:
+            self.pool.hand_over()
+        if self.connections:
+            self.connections.pool.hand_over()
+
     def count_sent(self, change: int) -> None:
         """Adds or removes a slot that an outer guard keeps."""
         self.sent += change
@@ -412,9 +419,24 @@ class Worker:
         with lock[0]:
             self._set_active(self.is_taken and not is_resting)
 
+    def answer(self, took_us: int | None) -> None:
+        """Learns from a stream's headers, and frees its slot. If the stream resumes, it counts only in the pool."""
+        account = self.account
+        forks.check()
+        with lock[0]:
+            self.is_sent = False
+            self._set_active(False)
+            self._return_slot()
+            if took_us is not None and self.number:
+                account.record_end(monotonic_ns(), self, SUCCESS, took_us)
+            account.hand_over()
+
     def end(self, outcome: int = CANCELLED, took_us: int | None = None) -> None:
         """Ends the call. Its owner must not use the worker afterwards."""
         account, now = self.account, monotonic_ns()
+        if not self.is_sent and outcome == SUCCESS:
+            # `answer` has recorded it.
+            outcome = CANCELLED
         is_reusable = (
             outcome == SUCCESS and not (self._inner_calls or self.slot) and (self.is_local or not account.pool.size.group)
         )
@@ -432,10 +454,7 @@ class Worker:
                     account.record_end(now, self, outcome, took_us)
                 if outer is not None:
                     outer._lend(-1)
-                if account.pool.waiting:
-                    account.pool.hand_over()
-                if account.connections:
-                    account.connections.pool.hand_over()
+                account.hand_over()
 
     def release(self) -> None:
         """Stops counting for good. This needs `lock`."""
@@ -448,13 +467,16 @@ class Worker:
         self._set_active(False)
         if self.request:
             self.request.calls.pop(id(self), None)
-        slot, self.slot = self.slot, None
-        if slot:
-            slot.take_back()
+        self._return_slot()
 
     def __del__(self, is_finalizing: Callable[[], bool] = sys.is_finalizing) -> None:
         if (self.is_active or self.slot) and not is_finalizing():
             self.end()
+
+    def _return_slot(self) -> None:
+        slot, self.slot = self.slot, None
+        if slot:
+            slot.take_back()
 
     def _own_calls(self) -> Container[object]:
         """Returns the levels at which its request has a call in flight."""
