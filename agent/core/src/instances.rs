@@ -118,6 +118,13 @@ impl Instances {
         }
     }
 
+    /// See [`Siblings::receive_latest_calls`].
+    pub fn receive_latest_calls(&mut self, now: MonoTime, host: &HostId, service: &ServiceName, calls: LatestCalls) {
+        if self.services.contains_key(service) {
+            self.update(now, service, |siblings| siblings.receive_latest_calls(now, host, calls));
+        }
+    }
+
     /// What operators are told of a service's instances, if this host balances it.
     pub fn outliers_mut(&mut self, service: &str) -> Option<&mut Outliers> {
         self.services.get_mut(service).map(|siblings| &mut siblings.outliers)

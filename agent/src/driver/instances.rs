@@ -99,10 +99,8 @@ impl Driver {
         service: &ServiceName,
         calls: LatestCalls,
     ) {
-        if self.takes_evidence(host, service)
-            && let Some(outliers) = self.instances.outliers_mut(service.as_str())
-        {
-            outliers.health.receive(now, host, calls);
+        if self.takes_evidence(host, service) {
+            self.instances.receive_latest_calls(now, host, service, calls);
         }
     }
 

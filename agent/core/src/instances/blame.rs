@@ -94,7 +94,7 @@ impl Processes {
     /// Whether a process fails on several instances, while another one of this host hardly fails.
     pub(super) fn is_at_fault(&self, process: Process) -> bool {
         let fails = |of: &Caller| of.has_failed_on_several() || of.failure_share > FAILING_SHARE;
-        let works = |of: &Caller| !of.has_failed_on_several() && of.failure_share < SHARE_WEIGHT;
+        let works = |of: &Caller| !of.has_failed_on_several() && of.failure_share < WORKING_SHARE;
         self.by_id.get(&process).is_some_and(fails) && self.by_id.values().any(works)
     }
 
@@ -122,8 +122,9 @@ impl Caller {
     }
 }
 
-/// The share covers about ten calls, and four failures in a row make it a failing one.
+/// The share covers about ten calls, so two failures in a row leave it a working one, and four make it a failing one.
 const SHARE_WEIGHT: f64 = 0.1;
+const WORKING_SHARE: f64 = 0.2;
 const FAILING_SHARE: f64 = 0.3;
 
 /// Of one service, and the instances of each.

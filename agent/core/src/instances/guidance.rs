@@ -92,7 +92,9 @@ impl Instances {
                 guidance.out = health.out().filter(is_closed).cloned().collect();
             }
             let needs_test = |name: &&Instance| {
-                guidance.out.contains(name) || guidance.instances.get(*name).is_none_or(|of| of.weight >= 1.0)
+                guidance.out.contains(name)
+                    || health.has_excused_calls(now, name)
+                    || guidance.instances.get(*name).is_none_or(|of| of.weight >= 1.0)
             };
             guidance.to_test =
                 health.due_for_test(now, self.stagger).filter(needs_test).take(LISTED_MAX).cloned().collect();

@@ -16,7 +16,7 @@ use super::blame::{Process, Processes};
 use super::evidence::{Counts, Instance, LISTED_MAX};
 use super::lookups::{Answer, Lookups, Unlisted};
 use super::record::{HUNG_AFTER, Observation, SILENCE_MAX};
-use super::run::{LatestCall, LatestCalls, Run, RunReport};
+use super::run::{CLOCK_ERROR, LatestCall, LatestCalls, Run, RunReport};
 use super::weight::Weight;
 use crate::name::HostId;
 use crate::outage::kind_of;
@@ -44,6 +44,8 @@ pub struct Health {
     answered: u64,
     answered_at: MonoTime,
     failures: u32,
+    /// When the first call to one of those became overdue since then.
+    overdue_at: Option<MonoTime>,
     /// A few hundred of this host's calls, without the runs that have not ended.
     usual: Counts,
     reviewed_at: MonoTime,
@@ -80,10 +82,8 @@ impl Trouble {
         }
     }
 
-    /// The weight also counts the excused calls, so one blamed call beside those shows nothing.
     fn is_blamed(&self, now: MonoTime, within: Duration) -> bool {
-        let is_recent = |at: Option<MonoTime>| at.is_some_and(|at| now.since(at) < within);
-        is_recent(self.blamed_at) && !is_recent(self.excused_at)
+        self.blamed_at.is_some_and(|at| now.since(at) < within)
     }
 }
 
@@ -123,9 +123,10 @@ impl Health {
         self.answers.get(instance).is_some_and(|at| *at > since)
     }
 
-    /// Whether the instances that are not out keep failing, so that any other may be better.
+    /// Whether the instances that are not out keep failing or hang, so that any other may be better.
     pub fn do_siblings_fail(&self, now: MonoTime) -> bool {
         self.failures > 1 && now.since(self.answered_at) >= SILENT_AFTER
+            || self.overdue_at.is_some_and(|at| now.since(at) >= HUNG_AFTER)
     }
 
     /// Whether the failures of a process say nothing about the instances.
@@ -147,7 +148,7 @@ impl Health {
     }
 
     /// Takes a peer's latest calls.
-    pub fn receive(&mut self, now: MonoTime, host: &HostId, calls: LatestCalls) {
+    pub(super) fn receive(&mut self, now: MonoTime, host: &HostId, calls: LatestCalls) {
         for (name, LatestCall { ago, run }) in calls {
             let at = now.before(ago);
             match run {
@@ -191,8 +192,13 @@ impl Health {
 
     /// Whether peers should hear of this host's bad calls to it.
     pub(super) fn may_be_blamed(&self, now: MonoTime, instance: &str) -> bool {
-        self.troubles.get(instance).is_some_and(|of| of.is_blamed(now, REMEMBERED_FOR))
-            || self.processes.suspects(instance)
+        let is_blamed = self.troubles.get(instance).is_some_and(|of| of.is_blamed(now, REMEMBERED_FOR));
+        (is_blamed || self.processes.suspects(instance)) && !self.has_excused_calls(now, instance)
+    }
+
+    /// Whether its weight includes failures that were the fault of their process. It then shows nothing.
+    pub(super) fn has_excused_calls(&self, now: MonoTime, instance: &str) -> bool {
+        self.troubles.get(instance).and_then(|of| of.excused_at).is_some_and(|at| now.since(at) < REMEMBERED_FOR)
     }
 
     /// Records identical calls. `counts` omits those that were overdue before. A slow answer extends a run only if it
@@ -224,10 +230,13 @@ impl Health {
                 (run.own, run.is_slow) =
                     (run.own.with_overdue_failed(if was_overdue { calls.into() } else { 0.0 }), false);
             }
-            Observation::Overdue | Observation::Overtaken => drop(self.extend(now, name, counts)),
+            Observation::Overdue | Observation::Overtaken => {
+                self.overdue_at = self.overdue_at.or((!was_out).then_some(now));
+                self.extend(now, name, counts);
+            }
         }
         if matches!(seen, Observation::Answered { .. }) {
-            (self.answered, self.failures) = (self.answered + u64::from(calls), 0);
+            (self.answered, self.failures, self.overdue_at) = (self.answered + u64::from(calls), 0, None);
         }
         self.blame(now, blamed);
     }
@@ -361,7 +370,7 @@ impl Health {
     }
 
     fn latest_call(&self, now: MonoTime, name: Instance) -> Option<(Instance, LatestCall)> {
-        let call = match self.run(&name) {
+        let call = match self.run(&name).filter(|run| !run.is_empty()) {
             Some(run) => run.is_named.then(|| run.latest_call(now))?,
             None => LatestCall { ago: now.since(*self.answers.get(&name)?), run: None },
         };
@@ -383,9 +392,6 @@ const SILENT_AFTER: Duration = Duration::from_secs(1);
 
 /// Libraries collect their answers for up to this long.
 const REPORT_DELAY: Duration = Duration::from_millis(250);
-
-/// A peer's times are late by the transit of their messages, so a quick answer can seem to precede the start of its test.
-const CLOCK_ERROR: Duration = Duration::from_millis(100);
 
 const SHARE_PAUSE: Duration = Duration::from_millis(500);
 

@@ -165,7 +165,8 @@ impl Outliers {
         let by_peer = |(at, faults): &(MonoTime, Faults)| {
             faults.get(instance).is_some_and(|counts| counts.aged(now.since(*at)).bad() > BLAMED_MIN)
         };
-        self.health.is_blamed(now, instance) || self.peers.values().any(by_peer) || stays && suspected_for >= STAYS_FOR
+        let is_blamed = self.health.is_blamed(now, instance) || self.peers.values().any(by_peer);
+        (is_blamed || stays && suspected_for >= STAYS_FOR) && !self.health.has_excused_calls(now, instance)
     }
 
     /// Whether an instance is usually slower than its siblings, and `took` no longer than such an instance may.

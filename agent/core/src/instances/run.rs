@@ -143,7 +143,7 @@ impl Run {
     /// Notes a peer's latest call. Repeated calls of one peer do not keep postponing this host's test.
     pub(super) fn hear(&mut self, at: MonoTime, host: &HostId) {
         (self.latest, self.is_known_to_peers) = (self.latest.max(at), true);
-        if at >= self.paused.0 && self.paused.1.as_ref() != Some(host) {
+        if at > self.paused.0 + CLOCK_ERROR && self.paused.1.as_ref() != Some(host) {
             self.pause(at, Some(host.clone()));
         }
     }
@@ -156,6 +156,10 @@ impl Run {
         }
         if self.of_peers.len() < AUDIENCE_MAX || self.of_peers.contains_key(host) {
             self.of_peers.insert(host.clone(), report.calls);
+        }
+        // A host that has made none of the calls need not go last.
+        if self.own.bad() == 0.0 && self.answers_at_test.is_none() {
+            self.paused.1.get_or_insert_with(|| host.clone());
         }
         self.is_slow = if at >= self.latest { report.is_slow } else { self.is_slow };
         (self.is_named, self.is_confirmed) = (true, self.is_confirmed || report.is_confirmed);
@@ -179,6 +183,9 @@ const FIRST_TEST: (Duration, Duration) = (Duration::from_secs(5), Duration::from
 const EARLY_TESTS: (Duration, Duration) = (Duration::from_secs(15), Duration::from_secs(5));
 const LATER_TESTS: (Duration, Duration) = (Duration::from_secs(60), Duration::from_secs(12));
 const SHORT_FAULT: Duration = Duration::from_secs(60);
+
+/// A peer's times are late by the transit of their messages, so two reports can date one call differently.
+pub(super) const CLOCK_ERROR: Duration = Duration::from_millis(100);
 
 /// A rare caller must not lose most of its calls to tests.
 const ANSWERS_PER_TEST: u64 = 10;

@@ -11,7 +11,7 @@ use super::lookups::Answer;
 use super::outliers::Outliers;
 use super::record::{Observation, Record};
 use super::relief::{Relief, Sick};
-use super::run::Run;
+use super::run::{LatestCalls, Run};
 use super::shortage::Shortage;
 use super::weight::{Comparison, Condition, EXCESS_MAX, Weight};
 use crate::backlog::Growth;
@@ -242,6 +242,12 @@ impl Siblings {
             self.peers.insert(host, evidence);
             self.has_news = true;
         }
+    }
+
+    /// Takes a peer's latest calls. One may be a test, which this host's processes must then hear of at once.
+    pub fn receive_latest_calls(&mut self, now: MonoTime, host: &HostId, calls: LatestCalls) {
+        self.outliers.health.receive(now, host, calls);
+        self.has_news = true;
     }
 
     /// Whether callers can avoid this instance's failure: they already do, or only a few instances fail. Other failures

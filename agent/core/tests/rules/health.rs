@@ -3,7 +3,7 @@
 use std::ops::Range;
 use std::time::Duration;
 
-use breaker_core::instances::{Answer, Observation, Siblings, State, Unlisted};
+use breaker_core::instances::{Answer, Counts, Observation, Siblings, State, Unlisted};
 use breaker_core::name::HostId;
 use breaker_core::time::MonoTime;
 use rand::rngs::StdRng;
@@ -78,7 +78,7 @@ impl Cluster {
         let (evidence, calls) = (siblings.review(now), siblings.outliers.health.share(now));
         for (_, peer) in self.hosts.iter_mut().enumerate().filter(|(peer, _)| *peer != host) {
             evidence.iter().for_each(|evidence| peer.siblings.receive(id.clone(), evidence.clone()));
-            calls.iter().for_each(|calls| peer.siblings.outliers.health.receive(now, &id, calls.clone()));
+            calls.iter().for_each(|calls| peer.siblings.receive_latest_calls(now, &id, calls.clone()));
         }
     }
 }
@@ -229,6 +229,44 @@ fn no_pod_is_out_while_its_siblings_fail_too() {
         siblings.outliers.health.do_siblings_fail(MonoTime::from_millis((start + seconds) * 1_000))
     });
     assert_eq!(do_siblings_fail, [false, true]);
+}
+
+#[test]
+fn no_pod_is_out_while_its_only_sibling_hangs() {
+    let (mut siblings, start) = beside_broken();
+    call(&mut siblings, start, "healthy", Observation::Overdue);
+    let after =
+        |seconds: u64| siblings.outliers.health.do_siblings_fail(MonoTime::from_millis((start + seconds) * 1_000));
+    assert_eq!([1, 3].map(after), [false, true]);
+}
+
+/// Process 2 fails on all pods, while process 1 works.
+fn fail_everywhere(siblings: &mut Siblings, now: MonoTime) {
+    siblings.record_of(now, 1, "healthy", answer(20), 1);
+    ["other", "broken"].iter().for_each(|pod| siblings.record_of(now, 2, pod, FAILED, 1));
+}
+
+#[test]
+fn peers_hear_of_a_repair_although_a_failing_process_calls_the_pod_next() {
+    let ((mut siblings, _), now) = (beside_broken(), MonoTime::from_millis(20_000));
+    siblings.record_of(now, 1, "broken", answer(20), 1);
+    fail_everywhere(&mut siblings, now);
+    assert_eq!(siblings.outliers.health.share(now).unwrap()["broken"].run, None);
+}
+
+#[test]
+fn a_bad_call_of_a_peer_does_not_confirm_the_weight_that_a_failing_process_has_lowered() {
+    let mut siblings = Siblings::new(MonoTime::START);
+    for second in 0..20 {
+        let now = MonoTime::from_millis(second * 1_000);
+        siblings.offer(now, 3);
+        fail_everywhere(&mut siblings, now);
+        let faults = [("broken".into(), Counts { slow: 1.0, ..Counts::default() })].into();
+        siblings.outliers.receive(now, HostId::new("peer"), faults);
+        siblings.review(now);
+        assert!(siblings.outliers.names().is_empty(), "{second}");
+    }
+    assert!(siblings.weights()["broken"].weight < 0.25);
 }
 
 /// One process stays on pod 0. Each failure moves the other to a random pod.
