@@ -5,6 +5,8 @@ mod earned_retries;
 pub(crate) mod entry;
 mod failure_run;
 pub(crate) mod frame_split;
+#[cfg(any(feature = "reqwest", feature = "tower"))]
+mod habits;
 pub(crate) mod hedging;
 pub(crate) mod interleave;
 mod lateness;
@@ -18,6 +20,8 @@ pub(crate) mod pass;
 pub(crate) mod report_batcher;
 pub(crate) mod retry_account;
 pub(crate) mod samples;
+#[cfg(any(feature = "reqwest", feature = "tower"))]
+pub(crate) mod stalls;
 #[cfg(any(feature = "reqwest", feature = "tower"))]
 pub(crate) mod streams;
 #[cfg(any(feature = "reqwest", feature = "tower"))]

@@ -7,7 +7,7 @@
 //!
 //! A stream may never end, so it is a success once it is established: an upgrade or an event stream with its headers,
 //! and a gRPC call that is still open a second after its first message. During recovery, so is any body that is
-//! still open a second after its headers (see `watch`). `open_stream` has the exception for streams that keep breaking.
+//! still open a second after its headers (see `watch`). `open_stream` has the exceptions for streams that break or stall.
 
 use std::hash::BuildHasher;
 use std::pin::Pin;
@@ -26,8 +26,8 @@ use super::classify::{grpc_answer, grpc_status, is_grpc};
 use super::open_stream::OpenStream;
 use super::watch::{Watch, note_hang, watch};
 use crate::call::permit::HeldPermit;
+use crate::fast_path::stalls::Ending;
 use crate::fast_path::streams::StreamKey;
-use crate::fast_path::strikes::StreamEnd;
 use crate::wire::{CallReport, Outcome, micros};
 
 pin_project! {
@@ -38,7 +38,7 @@ pin_project! {
         body: B,
         // `None` if the call ended with the headers.
         call: Option<StreamingCall>,
-        stream: Option<Box<OpenStream>>,
+        stream: Option<OpenStream>,
     }
 }
 
@@ -155,17 +155,13 @@ impl<B: Body> GuardedBody<B> {
     ) -> Poll<NextFrame<B>> {
         let mut this = self.project();
         let frame = this.body.as_mut().poll_frame(context);
-        if let Poll::Ready(frame) = &frame
-            && let Some(mut stream) = this.stream.take()
-        {
-            match frame {
-                Some(Ok(_)) => {
-                    stream.received();
-                    *this.stream = Some(stream);
-                }
-                Some(Err(error)) if is_timeout(error) => stream.ended(StreamEnd::Closed),
-                Some(Err(_)) => stream.ended(StreamEnd::BrokeEarly),
-                None => stream.ended(StreamEnd::Healthy),
+        if let Some(stream) = this.stream {
+            match &frame {
+                Poll::Pending => stream.wait(context.waker()),
+                Poll::Ready(Some(Ok(_))) => stream.receive(),
+                Poll::Ready(Some(Err(error))) if is_timeout(error) => stream.end(Ending::TimedOut),
+                Poll::Ready(Some(Err(_))) => stream.end(Ending::Broken),
+                Poll::Ready(None) => stream.end(Ending::Complete),
             }
         }
         let Some(call) = this.call.as_mut() else { return frame };

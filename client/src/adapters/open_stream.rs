@@ -1,81 +1,101 @@
-//! Follows an event stream after its headers, to notice a service whose streams all break early.
+//! Follows an event stream after its headers, to notice a service whose streams break early or stall.
+//!
+//! `agent/docs/lines.md` has the rules. A task reviews the stream while time alone can change its state, because the
+//! application may never poll the body again.
 
-use std::sync::Arc;
+mod deferred;
+mod read;
+mod state;
+
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::task::Waker;
 use std::time::Duration;
 
-use tokio::time::Instant;
+use tokio::runtime::Handle;
+use tokio::time::{Instant, sleep};
 
-use super::watch::{Watch, report_after};
+use self::state::StreamState;
 use crate::call::permit::HeldPermit;
-use crate::fast_path::entry::ServiceEntry;
-use crate::fast_path::strikes::StreamEnd;
-use crate::wire::{CallReport, Outcome};
+use crate::fast_path::stalls::Ending;
+use crate::wire::CallReport;
 
-/// Dropping it records the end of the stream.
+/// Dropping it closes the stream.
 #[derive(Debug)]
-pub(super) struct OpenStream {
-    entry: Arc<ServiceEntry>,
-    began: Instant,
-    last_data: Instant,
-    end: StreamEnd,
-    deferred: Option<DeferredCall>,
-}
+pub(super) struct OpenStream(Arc<Mutex<Shared>>);
 
 #[derive(Debug)]
-struct DeferredCall {
-    held: HeldPermit,
-    /// The outcome at the headers.
-    success: CallReport,
-    _timer: Option<Watch>,
+struct Shared {
+    /// `None` once the stream has ended.
+    state: Option<StreamState>,
+    has_reviewer: bool,
 }
 
 impl OpenStream {
-    /// Reports the call now, unless the service's streams have been breaking.
-    pub(super) fn begin(held: HeldPermit, report: CallReport) -> Box<Self> {
-        let (entry, began) = (Arc::clone(held.entry()), Instant::now());
-        let defers = entry.streams().strikes().defer_outcomes();
-        let deferred = match entry.client().filter(|_| defers) {
-            Some(client) => {
-                let (success, mut permit) = (held.so_far(Outcome::Success), held.into_permit(&client));
-                permit.set_resting(true);
-                let (held, timer) = report_after(permit.into(), Outcome::Success, EARLY, move |entry| {
-                    entry.streams().strikes().record(Instant::now(), began, StreamEnd::Healthy);
-                    true
-                });
-                Some(DeferredCall { held, success, _timer: timer })
-            }
-            None => {
-                held.established(report);
-                None
-            }
-        };
-        Box::new(Self { entry, began, last_data: began, end: StreamEnd::Closed, deferred })
+    /// Reports the call now, unless the stream may still turn out to be a failure.
+    pub(super) fn begin(held: HeldPermit, report: CallReport) -> Self {
+        let state = Some(StreamState::begin(Instant::now(), held, report));
+        let stream = Self(Arc::new(Mutex::new(Shared { state, has_reviewer: false })));
+        stream.update(|_, _| {});
+        stream
     }
 
-    pub(super) fn received(&mut self) {
-        self.last_data = Instant::now();
+    /// Records that a read has found no data.
+    pub(super) fn wait(&self, reader: &Waker) {
+        self.update(|state, now| state.wait(now, reader));
     }
 
-    pub(super) fn ended(mut self, end: StreamEnd) {
-        if end != StreamEnd::BrokeEarly || self.last_data.elapsed() < IDLE {
-            self.end = end;
+    pub(super) fn receive(&self) {
+        self.update(StreamState::receive);
+    }
+
+    pub(super) fn end(&self, ending: Ending) {
+        let state = lock(&self.0).state.take();
+        if let Some(state) = state {
+            state.end(Instant::now(), ending);
+        }
+    }
+
+    fn update(&self, change: impl FnOnce(&mut StreamState, Instant)) {
+        let (now, mut shared) = (Instant::now(), lock(&self.0));
+        let Shared { state: Some(state), has_reviewer } = &mut *shared else { return };
+        change(state, now);
+        if !*has_reviewer
+            && state.needs_reviews(now)
+            && let Ok(runtime) = Handle::try_current()
+        {
+            *has_reviewer = true;
+            drop(shared);
+            runtime.spawn(review(Arc::clone(&self.0)));
         }
     }
 }
 
 impl Drop for OpenStream {
     fn drop(&mut self) {
-        let end = if self.began.elapsed() >= EARLY { StreamEnd::Healthy } else { self.end };
-        self.entry.streams().strikes().record(Instant::now(), self.began, end);
-        if let Some(DeferredCall { held, success, .. }) = self.deferred.take() {
-            let failure = CallReport { duration_us: success.duration_us, ..CallReport::failure("stream_broken") };
-            held.established(if end == StreamEnd::BrokeEarly { failure } else { success });
-        }
+        self.end(Ending::Closed);
     }
 }
 
-/// A stream that lasts this long has worked, however it ends.
-const EARLY: Duration = Duration::from_secs(5);
+async fn review(stream: Arc<Mutex<Shared>>) {
+    loop {
+        sleep(REVIEW_INTERVAL).await;
+        let (now, mut shared) = (Instant::now(), lock(&stream));
+        let Some(state) = &mut shared.state else { return };
+        let reader = state.review(now);
+        shared.has_reviewer = state.needs_reviews(now);
+        if !shared.has_reviewer {
+            return;
+        }
+        drop(shared);
+        reader.into_iter().for_each(Waker::wake);
+    }
+}
 
-/// After this silence, an idle timeout may have ended it.
-const IDLE: Duration = Duration::from_secs(2);
+fn lock(stream: &Mutex<Shared>) -> MutexGuard<'_, Shared> {
+    stream.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+const REVIEW_INTERVAL: Duration = Duration::from_millis(250);
+
+/// A stream that lasts this long has not broken early, however it ends.
+const EARLY: Duration = Duration::from_secs(5);

@@ -127,6 +127,10 @@ impl Delegate for Upload {
     fn set_resting(&mut self, is_resting: bool) {
         self.progress().set_resting(is_resting);
     }
+
+    fn with_permit(&mut self, visit: &mut dyn FnMut(&mut Permit<'static>)) {
+        self.progress().permit.iter_mut().for_each(visit);
+    }
 }
 
 impl<B: Body> Body for UploadBody<B> {

@@ -44,16 +44,6 @@ pub(crate) fn watch(held: HeldPermit, so_far: Outcome) -> (HeldPermit, Option<Wa
     if !held.is_recovering() {
         return (held, None);
     }
-    report_after(held, so_far, STREAM_WAIT, |entry| !entry.streams_hang())
-}
-
-/// Reports the outcome so far after `wait`, unless the call has ended or `confirm` returns `false`.
-pub(super) fn report_after(
-    held: HeldPermit,
-    so_far: Outcome,
-    wait: Duration,
-    confirm: impl FnOnce(&ServiceEntry) -> bool + Send + 'static,
-) -> (HeldPermit, Option<Watch>) {
     let (Some(client), Ok(runtime)) = (held.entry().client(), Handle::try_current()) else { return (held, None) };
     let (entry, call, watched) = (Arc::clone(held.entry()), held.so_far(so_far), WatchedPermit::default());
     let permit = held.into_permit(&client).wrapped(&client, |permit| {
@@ -61,8 +51,8 @@ pub(super) fn report_after(
         Box::new(watched.clone())
     });
     let timer = runtime.spawn(async move {
-        sleep(wait).await;
-        if confirm(&entry) {
+        sleep(STREAM_WAIT).await;
+        if !entry.streams_hang() {
             Box::new(watched).release(call);
         }
     });
@@ -130,6 +120,14 @@ impl Delegate for WatchedPermit {
         if let Some(permit) = self.replace(None) {
             permit.release(call);
         }
+    }
+
+    fn set_resting(&mut self, is_resting: bool) {
+        self.with_permit(&mut |permit| permit.set_resting(is_resting));
+    }
+
+    fn with_permit(&mut self, visit: &mut dyn FnMut(&mut Permit<'static>)) {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).iter_mut().for_each(visit);
     }
 }
 

@@ -10,6 +10,8 @@
 
 mod held;
 mod scoped;
+#[cfg(any(feature = "reqwest", feature = "tower"))]
+mod stream;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,7 +19,11 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 pub(crate) use self::held::HeldPermit;
+#[cfg(any(feature = "reqwest", feature = "tower"))]
+pub(crate) use self::stream::DetachedCall;
 use super::holder::{self, Borrow, Registration};
+#[cfg(any(feature = "reqwest", feature = "tower"))]
+use super::nesting::SharedPermit;
 use super::slot::{SlotLoan, SlotSource};
 use crate::agent_loss::is_loss;
 use crate::client::Client;
@@ -79,7 +85,7 @@ enum Recipient {
     Agent(Ticket),
     /// To the agent once it answers again, and to the local breaker if that has allowed the call.
     Backlog(Option<LocalCall>),
-    /// To another guard of the same call.
+    /// To another guard of the same call, or another delegate.
     Guard(Box<dyn Delegate>),
     /// Nowhere: the task holds a permit for this call, and reports with that.
     Holder { _borrow: Borrow },
@@ -98,6 +104,16 @@ pub(crate) trait Delegate: std::fmt::Debug + Send + Sync {
     #[cfg(any(feature = "reqwest", feature = "tower"))]
     fn release(self: Box<Self>, call: CallReport) {
         self.report(call);
+    }
+
+    /// Visits the permit that the outcome goes to, if there is one.
+    #[cfg(any(feature = "reqwest", feature = "tower"))]
+    fn with_permit(&mut self, _visit: &mut dyn FnMut(&mut Permit<'static>)) {}
+
+    /// Returns the guard that has lent that permit.
+    #[cfg(any(feature = "reqwest", feature = "tower"))]
+    fn lender(&self) -> Option<&Arc<SharedPermit>> {
+        None
     }
 }
 

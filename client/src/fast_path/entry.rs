@@ -68,6 +68,8 @@ pub(crate) struct ServiceEntry {
     streams_hang_until: Mutex<Option<Instant>>,
     #[cfg(any(feature = "reqwest", feature = "tower"))]
     streams: StreamHistory,
+    /// The stalled streams that have returned an agent's permit. The stripes count only calls that the page admitted.
+    pub(crate) detached_in_flight: AtomicU32,
     /// The slow-call threshold. 0 while calls are not timed; [`NEVER_SLOW`] while they are timed only as samples.
     slow_nanos: AtomicU64,
     /// Calls left to sample until the counts are next read.
@@ -149,6 +151,7 @@ impl ServiceEntry {
             streams_hang_until: Mutex::default(),
             #[cfg(any(feature = "reqwest", feature = "tower"))]
             streams: StreamHistory::default(),
+            detached_in_flight: AtomicU32::new(0),
             has_ended_probe: AtomicBool::new(false),
             slow_nanos: AtomicU64::new(0),
             samples_left: AtomicU32::new(0),

@@ -14,6 +14,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use tokio::time::Instant;
@@ -154,11 +155,13 @@ impl ReportBatcher {
                 watched.entry.refill_samples();
             }
             let not_waiting = sums.ended() + watched.entry.resting();
+            let detached = u64::from(watched.entry.detached_in_flight.load(Ordering::Relaxed));
             // A call that ran while the counts were read may be counted as ended but not as granted.
-            let mut under_way = count(sums.granted.saturating_sub(not_waiting)).min(CALLS_IN_FLIGHT_MAX);
+            let mut under_way = count(sums.granted.saturating_sub(not_waiting) + detached).min(CALLS_IN_FLIGHT_MAX);
             let out = watched.lasting.look(now, sums.granted, not_waiting);
+            let has_calls = sums.granted > sums.ended() || detached > 0;
             // The slot may have been reassigned; the next call then requests a new one.
-            let stays = (now - watched.called < IDLE_MAX || sums.granted > sums.ended()) && watched.entry.has_slot();
+            let stays = (now - watched.called < IDLE_MAX || has_calls) && watched.entry.has_slot();
             if !stays {
                 watched.entry.stop_watching();
                 under_way = 0;

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use super::stalls::Stalls;
 use super::strikes::Strikes;
 
 /// Identifies streams that behave alike: the hash of a gRPC method, or 0 for all HTTP streams.
@@ -14,6 +15,7 @@ pub(crate) struct StreamHistory {
     /// Counts the latest prompt responses in a row.
     runs: Mutex<BTreeMap<StreamKey, u8>>,
     strikes: Mutex<Strikes>,
+    stalls: Mutex<Stalls>,
 }
 
 impl StreamHistory {
@@ -35,6 +37,10 @@ impl StreamHistory {
 
     pub(crate) fn strikes(&self) -> MutexGuard<'_, Strikes> {
         self.strikes.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(crate) fn stalls(&self) -> MutexGuard<'_, Stalls> {
+        self.stalls.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn runs(&self) -> MutexGuard<'_, BTreeMap<StreamKey, u8>> {

@@ -97,7 +97,7 @@ struct Call {
     request: Option<RequestId>,
     stage: Stage,
     is_resting: bool,
-    /// Whether it runs in a slot that a guard holds.
+    /// Whether it needs no slot of its own: a guard holds one for it, or it is a stream after its headers.
     is_in_held_slot: bool,
     /// The guard of another service around this call, and the number of calls inside it that stand for its worker.
     outer: Option<WorkerId>,

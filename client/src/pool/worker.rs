@@ -92,6 +92,12 @@ impl Worker {
         }
     }
 
+    /// Leaves the call out of `max_concurrent` from now on.
+    #[cfg(any(feature = "reqwest", feature = "tower"))]
+    pub(crate) fn free_slot(&self) {
+        self.pool.ledger().borrow_slot(self.id);
+    }
+
     pub(crate) fn took(&self, now: Instant) -> Duration {
         self.earlier + self.since.map_or(Duration::ZERO, |since| now - since)
     }

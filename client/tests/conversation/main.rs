@@ -11,4 +11,6 @@ mod library;
 mod losses;
 mod run_verb;
 mod status;
+#[cfg(all(feature = "reqwest", feature = "tower"))]
+mod streams;
 mod workers;

@@ -63,6 +63,9 @@ struct Sharing {
     has_inner_call: bool,
     /// Whether the call counts for a deeper name than the outer guard's.
     is_for_deeper_name: bool,
+    /// The service of the last event stream that has borrowed the permit.
+    #[cfg(any(feature = "reqwest", feature = "tower"))]
+    stream: Option<Arc<ServiceEntry>>,
     /// The turns of the inner calls that wait, by name and by whether they belong to a job.
     turns: Vec<(Box<str>, bool, Arc<tokio::sync::Mutex<()>>)>,
 }
@@ -199,6 +202,17 @@ impl SharedPermit {
         self.outer.iter().for_each(|outer| outer.record_saved());
     }
 
+    /// Records that an inner guard has got an event stream. A failure of this guard then makes its name troubled.
+    #[cfg(any(feature = "reqwest", feature = "tower"))]
+    pub(crate) fn record_stream(&self, entry: &Arc<ServiceEntry>) {
+        self.sharing().stream = Some(Arc::clone(entry));
+    }
+
+    #[cfg(any(feature = "reqwest", feature = "tower"))]
+    pub(crate) fn has_ended(&self) -> bool {
+        self.sharing().has_ended
+    }
+
     /// Returns the lock that orders this guard's waiting calls to one name.
     pub(crate) fn turn(&self, path: &str, is_job: bool) -> Arc<tokio::sync::Mutex<()>> {
         let turns = &mut self.sharing().turns;
@@ -316,6 +330,20 @@ impl Delegate for Loan {
             permit.release(earlier.unwrap_or(call));
         }
     }
+
+    #[cfg(any(feature = "reqwest", feature = "tower"))]
+    fn with_permit(&mut self, visit: &mut dyn FnMut(&mut Permit<'static>)) {
+        match &mut self.role {
+            Role::Borrower => self.shared.sharing().permit.iter_mut().for_each(visit),
+            Role::Separate(permit) => permit.iter_mut().for_each(visit),
+            Role::Reported => {}
+        }
+    }
+
+    #[cfg(any(feature = "reqwest", feature = "tower"))]
+    fn lender(&self) -> Option<&Arc<SharedPermit>> {
+        self.is_borrower().then_some(&self.shared)
+    }
 }
 
 impl Drop for Loan {
@@ -341,6 +369,10 @@ impl Delegate for Lender {
     fn report(self: Box<Self>, call: CallReport) {
         let mut sharing = self.shared.sharing();
         sharing.has_ended = true;
+        #[cfg(any(feature = "reqwest", feature = "tower"))]
+        if let Some(entry) = sharing.stream.take().filter(|_| is_failure(&call)) {
+            entry.streams().stalls().record_trouble(tokio::time::Instant::now());
+        }
         if sharing.is_for_deeper_name {
             self.shared.entry.count_for_retries(&call);
         }

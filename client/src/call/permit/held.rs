@@ -26,13 +26,19 @@ pub(crate) enum HeldPermit {
 impl HeldPermit {
     #[inline]
     pub(crate) fn report(self, call: CallReport) {
-        holder::guard_ended(self.entry(), &call);
-        #[cfg(feature = "fallback")]
-        crate::call::inner_outcome::record(&call);
+        self.tell_enclosing(&call);
         match self {
             Self::Passed(passage) => passage.report(call),
             Self::Boxed(permit) => permit.deliver(call),
         }
+    }
+
+    /// Tells the holders of permits and the fallbacks around the call.
+    #[inline]
+    fn tell_enclosing(&self, call: &CallReport) {
+        holder::guard_ended(self.entry(), call);
+        #[cfg(feature = "fallback")]
+        crate::call::inner_outcome::record(call);
     }
 
     pub(crate) fn entry(&self) -> &Arc<ServiceEntry> {
@@ -112,6 +118,14 @@ impl HeldPermit {
         {
             request.record(permit.entry(), &CallReport::success());
         }
+    }
+
+    /// Keeps the call of a stream open. The code around it learns the outcome at the headers, as if it were reported.
+    pub(crate) fn defer(self, client: &Client, call: &CallReport) -> Permit<'static> {
+        self.tell_enclosing(call);
+        let mut permit = self.into_permit(client);
+        permit.record_progress();
+        permit
     }
 
     /// Ends the call of a stream that stays open.
