@@ -161,7 +161,8 @@ impl Run {
         if self.own.bad() == 0.0 && self.answers_at_test.is_none() {
             self.paused.1.get_or_insert_with(|| host.clone());
         }
-        self.is_slow = if at >= self.latest { report.is_slow } else { self.is_slow };
+        // A call that is only overdue may still get a slow answer.
+        self.is_slow = report.is_slow || self.is_slow && (report.calls.failed == 0.0 || at < self.latest);
         (self.is_named, self.is_confirmed) = (true, self.is_confirmed || report.is_confirmed);
     }
 

@@ -3,7 +3,7 @@
 use std::ops::Range;
 use std::time::Duration;
 
-use breaker_core::instances::{Answer, Counts, Observation, Siblings, State, Unlisted};
+use breaker_core::instances::{Answer, Counts, LatestCall, Observation, RunReport, Siblings, State, Unlisted};
 use breaker_core::name::HostId;
 use breaker_core::time::MonoTime;
 use rand::rngs::StdRng;
@@ -229,6 +229,21 @@ fn no_pod_is_out_while_its_siblings_fail_too() {
         siblings.outliers.health.do_siblings_fail(MonoTime::from_millis((start + seconds) * 1_000))
     });
     assert_eq!(do_siblings_fail, [false, true]);
+}
+
+#[test]
+fn a_pod_that_answers_any_host_slowly_is_not_out_until_it_fails() {
+    let mut siblings = Siblings::new(MonoTime::START);
+    let mut state_after = |peer: &str, ago: u64, is_slow, failed| {
+        let (now, calls) = (MonoTime::from_millis(30_000), Counts { slow: 1.0, failed, good: 0.0 });
+        let run = RunReport { lasted: Duration::from_secs(15), first_host: None, calls, is_confirmed: true, is_slow };
+        let call = LatestCall { ago: Duration::from_secs(ago), run: Some(run) };
+        siblings.receive_latest_calls(now, &HostId::new(peer), [("pod".into(), call)].into());
+        siblings.review(now);
+        siblings.outliers.health.state("pod")
+    };
+    let states = [state_after("a", 2, false, 0.0), state_after("b", 4, true, 0.0), state_after("c", 1, false, 0.0)];
+    assert_eq!((states, state_after("c", 0, false, 1.0)), ([State::Outlier; 3], State::Out));
 }
 
 #[test]
