@@ -58,6 +58,12 @@ final class Grant {
       return false;
     }
 
+    default Terms termsWithoutPermit() {
+      return Terms.unguarded(0);
+    }
+
+    default void earnRetry() {}
+
     StreamHistory streams();
 
     ClientQueue clientQueue();
@@ -143,17 +149,30 @@ final class Grant {
     }
   }
 
-  /** Frees the slot and the worker, and moves the right to report to a new grant. Returns null if it is used. */
-  Grant defer(long tookNanos) {
-    int before = use();
-    if (before == USED) {
-      return null;
+  /**
+   * Frees the slot of a stream that is reported later, and returns the resting grant for that report. The agent frees the slot
+   * of a permit only at a report, so the permit is returned unused, unless a recovery needs its outcome.
+   */
+  Grant defer(boolean keepsPermit) {
+    setResting(true);
+    if (slot != null) {
+      slot.end();
     }
-    Grant deferred = new Grant(ledger, terms, began, 0);
-    deferred.state = before;
-    deferred.setResting(true);
-    leave(Outcome.Result.SUCCESS, tookNanos);
+    if (keepsPermit || !terms.isPermit() || use() == USED) {
+      return this;
+    }
+    ledger.report(terms, Outcome.CANCELLED, 0);
+    ledger.earnRetry();
+    Grant deferred = withoutPermit();
+    deferred.worker = worker;
     return deferred;
+  }
+
+  /** Returns a resting grant for another report of this call. */
+  Grant withoutPermit() {
+    Grant other = new Grant(ledger, terms.isPermit() ? ledger.termsWithoutPermit() : terms, began, 0);
+    other.state = RESTING;
+    return other;
   }
 
   void settle(Ended call) {

@@ -54,6 +54,21 @@ final class HttpAccess extends CoreAccess {
   }
 
   @Override
+  public OpenStream openStream(Permit permit) {
+    return permit.openStream(true);
+  }
+
+  @Override
+  public void beginRead(OpenStream stream) {
+    stream.beginRead();
+  }
+
+  @Override
+  public void endRead(OpenStream stream) {
+    stream.endRead();
+  }
+
+  @Override
   public void noteDeadConnection(Permit permit) {
     permit.noteDeadConnection();
   }

@@ -7,7 +7,7 @@ import breakerd.internal.call.BodyClock;
 import breakerd.internal.call.Ended;
 import breakerd.internal.call.Gate;
 import breakerd.internal.call.QueueClock;
-import breakerd.internal.call.StreamStrikes;
+import breakerd.internal.call.StreamStalls;
 import breakerd.internal.call.UploadClock;
 import breakerd.internal.outcome.Classifier;
 import breakerd.internal.outcome.IgnoredStatuses;
@@ -15,6 +15,8 @@ import breakerd.internal.outcome.Marks;
 import breakerd.internal.repeat.WatchedCall;
 import java.lang.System.Logger.Level;
 import java.time.Duration;
+import java.util.ArrayList;
+import java.util.List;
 import java.util.Objects;
 import java.util.Optional;
 import java.util.concurrent.CompletableFuture;
@@ -55,6 +57,9 @@ public final class Permit {
   /** The attempt of a repeatable call that this permit allows, or inside which it was acquired. Otherwise it is null. */
   final CallAttempt attempt;
 
+  /** Null unless a stream has shared this permit. */
+  volatile StreamStalls innerStreams;
+
   private Service service;
 
   /** The nearest permit around this one, of any service, and the nearest related one. */
@@ -68,6 +73,7 @@ public final class Permit {
   private boolean hasInnerFailure;
   private boolean hasEnded;
   private boolean hasStalled;
+  private boolean isDeferred;
   private boolean mayBeQuiet;
   private boolean hasWaited;
   private boolean wasLastInnerWaived;
@@ -432,20 +438,27 @@ public final class Permit {
     synchronized (this) {
       noteResponse();
       watch(Outcome.SUCCESS);
-      body = new BodyClock();
-      setResting(true);
-      if (request != null && !hasEnded && !hasInnerFailure) {
-        // The request's next call may begin before this body ends.
-        request.recordAnswer(service, System.nanoTime());
-      }
+      beginBody();
     }
     if (route != null) {
       route.responded();
     }
   }
 
+  private void beginBody() {
+    body = new BodyClock();
+    setResting(true);
+    if (request != null && !hasEnded && !hasInnerFailure) {
+      // The request's next call may begin before this body ends.
+      request.recordAnswer(service, System.nanoTime());
+    }
+  }
+
   /** Records that the caller begins to read the response, and so waits for the service again. */
   public synchronized void reading() {
+    if (isDeferred) {
+      return;
+    }
     if (body != null) {
       body.beginRead();
     }
@@ -476,18 +489,85 @@ public final class Permit {
    * the result reports the outcome instead.
    */
   public OpenStream openStream() {
-    OpenStream stream;
+    return openStream(false);
+  }
+
+  OpenStream openStream(boolean observesReads) {
+    Grant held;
     synchronized (this) {
-      StreamStrikes strikes = grant == null ? new StreamStrikes() : grant.ledger.streams().strikes;
-      long tookNanos = endedNow(Outcome.SUCCESS).tookNanos();
-      stream = new OpenStream(strikes, !hasEnded && strikes.defersOutcomes() ? grant.defer(tookNanos) : null, tookNanos);
+      held = grant;
     }
-    established();
-    return stream;
+    return new OpenStream(this, held, endedNow(Outcome.SUCCESS).tookNanos(), observesReads).start();
+  }
+
+  /** Keeps the call open without its slot, until {@link #endDeferred}. Returns the grant that it and its lenders now hold. */
+  Grant defer(boolean keepsPermit, List<Permit> lenders) {
+    Grant before;
+    Grant deferred;
+    synchronized (this) {
+      isDeferred = true;
+      noteResponse();
+      provisional = new Provisional(endedNow(Outcome.SUCCESS), System.nanoTime());
+      beginBody();
+      before = grant;
+      deferred = grant.defer(keepsPermit);
+      deferred.setStage(Grant.SENT);
+      hold(deferred, null, 0);
+    }
+    lenders.forEach(lender -> lender.replace(before, deferred));
+    if (route != null) {
+      route.responded();
+    }
+    Permit chooser = chooser();
+    if (chooser != null) {
+      chooser.service.choice.responded();
+    }
+    return deferred;
+  }
+
+  private synchronized void replace(Grant before, Grant after) {
+    if (grant == before) {
+      hold(after, pending, sampled);
+    }
+  }
+
+  /** Ends a deferred call. Its duration is the time to its headers, and this wait. */
+  void endDeferred(Outcome outcome, long waitedNanos) {
+    synchronized (this) {
+      body.add(waitedNanos);
+    }
+    end(outcome);
+  }
+
+  /** Counts another outcome for the instance that the call's load balancer has chosen. */
+  void recordAtInstance(Outcome outcome) {
+    if (route != null) {
+      route.recordAgain(outcome);
+    }
+  }
+
+  /** Returns the guards around this call that share its grant, from the inside. */
+  List<Permit> lenders() {
+    List<Permit> lenders = new ArrayList<>();
+    for (Permit lender = lender(); lender != null; lender = lender.lender()) {
+      lenders.add(lender);
+    }
+    return lenders;
+  }
+
+  private Permit lender() {
+    return borrows ? outer : null;
+  }
+
+  synchronized boolean isOpen() {
+    return !hasEnded;
   }
 
   /** Ends the call. Only the first report counts. An abandoned response is a success, unless its body has stalled. */
   public void report(Outcome outcome) {
+    if (isDeferred) {
+      return;
+    }
     if (outcome != Outcome.SUCCESS) {
       end(effective(outcome));
     } else if (!endPlainSuccess()) {
@@ -559,6 +639,9 @@ public final class Permit {
     }
     if (outcome.result() != Outcome.Result.SUCCESS) {
       tellObserver(outcome);
+    }
+    if (innerStreams != null && outcome.isFailure()) {
+      innerStreams.noteTrouble(System.nanoTime());
     }
     if (route != null && route.end(substitute == null ? outcome : Outcome.CANCELLED) && held != null) {
       held.isConfined = true;
@@ -827,7 +910,7 @@ public final class Permit {
   void watchForDrop() {
     if (!hasEnded) {
       synchronized (this) {
-        dropWatch = hasEnded ? null : new PermitWatch(this, grant, kept, borrows ? outer : null);
+        dropWatch = hasEnded ? null : new PermitWatch(this, grant, kept, lender());
       }
     }
   }

@@ -164,6 +164,15 @@ public final class Route {
     open.forEach(attempt -> attempt.choice.responded());
   }
 
+  /** Counts another outcome for the instance that has answered. */
+  synchronized void recordAgain(Outcome outcome) {
+    if (last != null) {
+      Attempt again = new Attempt(last.instance, System.nanoTime());
+      open.add(again);
+      again.end(outcome);
+    }
+  }
+
   /** Ends the open attempts. Returns whether the outcome is a failure that the local breaker must not count. */
   synchronized boolean end(Outcome outcome) {
     hasEnded = true;

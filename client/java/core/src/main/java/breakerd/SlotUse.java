@@ -47,6 +47,7 @@ final class SlotUse {
     recount(0);
     if (loan != null) {
       loan.takeBack();
+      loan = null;
     }
   }
 

@@ -356,7 +356,8 @@ final class Tally implements Grant.Ledger, Outbox.Source {
     return isDecidedLocally() ? circuit.state(System.nanoTime()) : decision == null ? State.UNKNOWN : decision.state();
   }
 
-  synchronized void earnRetry() {
+  @Override
+  public synchronized void earnRetry() {
     earlierCalls++;
   }
 
@@ -421,6 +422,12 @@ final class Tally implements Grant.Ledger, Outbox.Source {
     Decision current = decision;
     String state = current == null ? "" : current.rejection().state();
     return state.equals("half_open") || state.equals("ramping");
+  }
+
+  @Override
+  public Terms termsWithoutPermit() {
+    Decision current = decision;
+    return current == null ? Terms.unguarded(timeoutNanos) : current.terms();
   }
 
   @Override

@@ -13,6 +13,7 @@ import breakerd.http.Caller.Mode;
 import breakerd.http.Caller.Reply;
 import breakerd.http.Caller.Settings;
 import java.io.IOException;
+import java.io.InterruptedIOException;
 import java.net.ConnectException;
 import java.net.InetAddress;
 import java.net.ServerSocket;
@@ -317,6 +318,23 @@ abstract class AdapterContract {
     caller(Mode.BALANCED).status(pod.url("/"));
     assertEquals(List.of("lookup " + pod.service() + " " + pod.service() + " 0 " + pod.instance()),
         agent.lines("(lookup|choosing) .*"));
+  }
+
+  @Test
+  void stalledStreamsAreTimeoutsOfTheServiceAndTheAddress() throws Exception {
+    List<Pod> pods = pods();
+    Pod pod = pods.get(0);
+    WeighingAgent agent = agent(7, pod);
+    Caller caller = keep(create(new Settings(Mode.BALANCED, addresses(pods), 0, Duration.ofMillis(1500))));
+    assertThrows(InterruptedIOException.class, () -> caller.status(pod.url("/events?silent")));
+    for (int call = 0; call < 5; call++) {
+      caller.status(pod.url("/events?whole"));
+    }
+    assertEquals(List.of(), agent.lines(".* timeout .*"));
+    assertThrows(InterruptedIOException.class, () -> caller.status(pod.url("/events?silent")));
+    assertThrows(InterruptedIOException.class, () -> caller.status(pod.url("/events?first")));
+    assertEquals(List.of("chosen", "report", "chosen", "report"),
+        agent.lines(".* timeout .*").stream().map(line -> line.split(" ")[0]).toList());
   }
 
   /** Guards the following callers with an agent that weighs this pod's service. */

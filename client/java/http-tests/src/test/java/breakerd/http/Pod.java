@@ -132,6 +132,13 @@ final class Pod implements AutoCloseable {
         resume.acquire();
         write(exchange.getResponseBody(), "second");
       }
+      case "/events" -> {
+        with(exchange, "Content-Type", "text/event-stream").sendResponseHeaders(200, 0);
+        write(exchange.getResponseBody(), query.equals("silent") ? "" : "first");
+        if (!query.equals("whole")) {
+          resume.acquire();
+        }
+      }
       default -> send(exchange, 200, "ok " + body);
     }
   }

@@ -33,8 +33,8 @@ import org.springframework.http.client.ClientHttpResponse;
 
 /**
  * Guards the requests of a {@code RestClient} or {@code RestTemplate}. Pass its request factory to {@link #around}. A call
- * ends with its body, so a truncated response is a failure. A stream is a success once it is established, unless the
- * service's streams keep breaking early.
+ * ends with its body, so a truncated response is a failure. A stream is a success unless it stalls, or the service's streams
+ * keep breaking early.
  *
  * <p>Use {@code requestInterceptor(breaker)} only for a breaker outside other interceptors. It guards the whole request, with the
  * retries of interceptors that were added later, and Spring then holds uploads in memory. In the {@code Bean} method of a
@@ -161,14 +161,14 @@ public final class BreakerInterceptor implements ClientHttpRequestInterceptor {
       } else if (outcome.equals(Outcome.SUCCESS) && status == 101) {
         permit.established();
       } else if (outcome.equals(Outcome.SUCCESS) && HttpCall.isStreamType(headers.getFirst("Content-Type"))) {
-        return new ObservedResponse(response, permit, permit.openStream());
+        return new ObservedResponse(response, permit, true);
       } else if (outcome.equals(Outcome.SUCCESS) && !"0".equals(headers.getFirst("Content-Length"))) {
         permit.responded();
       } else {
         permit.report(outcome);
         return response;
       }
-      return new ObservedResponse(response, permit, null);
+      return new ObservedResponse(response, permit, false);
     } catch (Throwable error) {
       // A load balancer without instances may throw the same class, which needs the fallback of an enclosing guard.
       if (error.getClass() == IllegalArgumentException.class && INVALID.matcher(String.valueOf(error.getMessage())).find()) {

@@ -1,6 +1,5 @@
 package breakerd.spring;
 
-import breakerd.OpenStream;
 import breakerd.Permit;
 import breakerd.internal.http.BodyWatch;
 import java.io.IOException;
@@ -17,10 +16,9 @@ final class ObservedResponse implements ClientHttpResponse {
   private final ClientHttpResponse response;
   private final BodyWatch watch;
 
-  /** The stream is null unless the response is one. */
-  ObservedResponse(ClientHttpResponse response, Permit permit, OpenStream stream) {
+  ObservedResponse(ClientHttpResponse response, Permit permit, boolean isStream) {
     this.response = response;
-    watch = new BodyWatch(permit, stream, HttpOutcomes::ofBrokenBody, DROPPED);
+    watch = new BodyWatch(permit, isStream, HttpOutcomes::ofBrokenBody, DROPPED);
   }
 
   @Override

@@ -21,6 +21,11 @@ public final class BodyClock {
     readBegan = 0;
   }
 
+  /** Counts a wait that was measured elsewhere. */
+  public void add(long nanos) {
+    waited += nanos;
+  }
+
   public long waitedNanos() {
     return waited + currentRead();
   }

@@ -13,6 +13,8 @@ public final class StreamHistory {
   private static final int METHODS_MAX = 256;
 
   public final StreamStrikes strikes = new StreamStrikes();
+  public final StreamStalls stalls = new StreamStalls(System.nanoTime());
+  public final StreamReviews reviews = new StreamReviews();
 
   private volatile long hangsUntil = System.nanoTime();
 

@@ -32,14 +32,14 @@ public final class BodyWatch {
   /** When the latest read ended. */
   private volatile long pausedAt = System.nanoTime();
 
-  /** Reports to the stream, or to the permit if that is null. The cleaner ends the call of a dropped body. */
-  public BodyWatch(Permit permit, OpenStream stream, Function<Throwable, Outcome> classify, Cleaner cleaner) {
-    this(permit, stream, classify, cleaner, outcome -> {});
+  /** Takes the response of a stream, or one that the permit has already seen. The cleaner ends the call of a dropped body. */
+  public BodyWatch(Permit permit, boolean isStream, Function<Throwable, Outcome> classify, Cleaner cleaner) {
+    this(permit, isStream, classify, cleaner, outcome -> {});
   }
 
-  BodyWatch(Permit permit, OpenStream stream, Function<Throwable, Outcome> classify, Cleaner cleaner, Consumer<Outcome> first) {
+  BodyWatch(Permit permit, boolean isStream, Function<Throwable, Outcome> classify, Cleaner cleaner, Consumer<Outcome> first) {
     this.permit = permit;
-    this.stream = stream;
+    stream = isStream ? core().openStream(permit) : null;
     this.classify = classify;
     // The cleaner must not refer to this object.
     Consumer<Outcome> report = first.andThen(stream == null ? permit::report : stream::end);
@@ -61,7 +61,11 @@ public final class BodyWatch {
   /** Runs a read. The result -1 is the end of the body. */
   public <T> T observe(Action<T, IOException> read) throws IOException {
     long began = System.nanoTime();
-    permit.reading();
+    if (stream == null) {
+      permit.reading();
+    } else {
+      core().beginRead(stream);
+    }
     try {
       T result = read.run();
       if (stream == null) {
@@ -71,6 +75,8 @@ public final class BodyWatch {
         end.accept(Outcome.SUCCESS);
       } else if (stream != null && result instanceof Number) {
         stream.received();
+      } else if (stream != null) {
+        core().endRead(stream);
       }
       return result;
     } catch (IOException | RuntimeException error) {
@@ -78,11 +84,13 @@ public final class BodyWatch {
       if (isClosed || isLate) {
         permit.blameCaller(error);
       }
-      end.accept(isLate && stream == null ? Outcome.SUCCESS : classify.apply(error));
+      end.accept(!isLate ? classify.apply(error) : stream == null ? Outcome.SUCCESS : Outcome.ABANDONED);
       throw error;
     } finally {
       pausedAt = System.nanoTime();
-      permit.received();
+      if (stream == null) {
+        permit.received();
+      }
       Reference.reachabilityFence(this);
     }
   }
@@ -107,7 +115,7 @@ public final class BodyWatch {
     public int read(byte[] buffer, int offset, int length) throws IOException {
       // The caller's mistake must not count as a broken body.
       Objects.checkFromIndexSize(offset, length, buffer.length);
-      return observe(() -> in.read(buffer, offset, length));
+      return length == 0 ? in.read(buffer, offset, 0) : observe(() -> in.read(buffer, offset, length));
     }
 
     @Override

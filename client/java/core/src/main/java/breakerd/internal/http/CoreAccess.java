@@ -1,5 +1,6 @@
 package breakerd.internal.http;
 
+import breakerd.OpenStream;
 import breakerd.Outcome;
 import breakerd.Permit;
 import breakerd.Route;
@@ -52,6 +53,15 @@ public abstract class CoreAccess {
 
   /** Records a sign of life from the service. */
   public abstract void noteHeard(Permit permit);
+
+  /** Like {@link Permit#openStream}, for a stream whose reads are observed, so that it can stall. */
+  public abstract OpenStream openStream(Permit permit);
+
+  /** Records that the caller waits in a read, until {@link #endRead}, data or the end of the stream. */
+  public abstract void beginRead(OpenStream stream);
+
+  /** Records that a read has returned something other than data. */
+  public abstract void endRead(OpenStream stream);
 
   /** Keeps the call from counting, unless it makes another request. */
   public abstract void noteDeadConnection(Permit permit);

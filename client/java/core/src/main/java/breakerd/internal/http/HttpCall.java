@@ -209,12 +209,11 @@ public final class HttpCall {
     }
     Function<Throwable, Outcome> ofBroken = error -> withKind(classify.apply(error), error, "connection_closed");
     if (isStreamType(header.apply("Content-Type"))) {
-      return Optional.of(new BodyWatch(permit, permit.openStream(), ofBroken, Dropped.BODIES,
-          ending -> endExchange(ending.isFailure() ? ending : Outcome.SUCCESS)));
+      return Optional.of(new BodyWatch(permit, true, ofBroken, Dropped.BODIES, this::endStream));
     }
     permit.responded();
     awaitService();
-    return Optional.of(new BodyWatch(permit, null, ofBroken, Dropped.BODIES, ending -> endExchange(ofConnection(ending))));
+    return Optional.of(new BodyWatch(permit, false, ofBroken, Dropped.BODIES, ending -> endExchange(ofConnection(ending))));
   }
 
   /** Ends a call that did not need the service, such as one that a cache has answered. */
@@ -316,6 +315,12 @@ public final class HttpCall {
   private void endExchange(Outcome outcome) {
     if (exchange != null) {
       exchange.end(outcome);
+    }
+  }
+
+  private void endStream(Outcome ending) {
+    if (exchange != null) {
+      exchange.endStream(ending.isFailure() ? ending : Outcome.SUCCESS);
     }
   }
 

@@ -100,6 +100,12 @@ public final class HttpExchange {
     }
   }
 
+  /** Judges only the connection. The address gets the outcome of the call, because not every ending of a stream counts. */
+  void endStream(Outcome ending) {
+    attempt = null;
+    end(ending);
+  }
+
   /** With HTTP/1, the client has already closed a connection whose call broke off, so that takes nothing from the limit. */
   void end(Outcome outcome) {
     end(outcome, isMultiplexed || outcome.equals(Outcome.SUCCESS));
