@@ -111,7 +111,7 @@ function observe(request: IncomingMessage, response: ServerResponse, permit: Per
     flow.waitFor("service");
     if (response.statusCode >= 400) report(outcomeOfStatus(response.statusCode, headers));
     else if (response.statusCode === 101) permit.established();
-    else if (isStream(response.statusCode, header(headers, "content-type"))) stream = permit.watchStream();
+    else if (isStream(response.statusCode, header(headers, "content-type"))) stream = permit.watchStream("served");
     else permit.responded();
     return result;
   };

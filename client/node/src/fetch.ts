@@ -87,8 +87,13 @@ type GuardedFetch = ((input: Input, init?: RepeatableInit) => Promise<Response>)
 
 /**
  * Returns a `fetch` that guards each request. A call ends with its body, so a truncated response is a failure. A stream
- * is a success once it is established, and a quiet one does not delay recovery. Once two streams of a service in turn
- * have broken early, the next ones count when they end or have lasted 5 s, and an early break is a failure.
+ * is a success unless it stalls or keeps breaking, and a quiet one does not delay recovery:
+ *
+ * - It stalls if you give up a read after an unusual silence, which counts as a timeout. Before the first data, that
+ *   needs a service whose streams send data promptly. Afterwards, they must usually end by themselves. Give quiet
+ *   subscriptions to such a service a name of their own.
+ * - Once two streams of a service in turn have broken early, the next ones count when they end or have lasted 5 s, and
+ *   an early break is a failure.
  *
  * The latency leaves out the time in which the call waits for you, or in the queue of a dispatcher with a limit.
  * The policy's `timeout` limits the wait for the

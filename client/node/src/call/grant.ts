@@ -97,11 +97,19 @@ export class Grant {
 
   /** Returns the permit of a closed breaker, which would stay in flight. The call is then reported without one. */
   returnSlot(): void {
-    if (this.isUsed || !this.terms.isPermit || this.ledger.isRecovering(this.terms)) return;
-    this.ledger.report(this.terms, CANCELLED, 0);
+    if (this.isUsed || this.ledger.isRecovering(this.terms)) return;
+    if (this.terms.isPermit) {
+      this.ledger.report(this.terms, CANCELLED, 0);
+      this.terms = unguardedTerms(this.terms.timeoutMs);
+      if (!this.isResting) this.ledger.addInFlight?.(1);
+    }
     this.worker?.returnSlot();
-    this.terms = unguardedTerms(this.terms.timeoutMs);
-    if (!this.isResting) this.ledger.addInFlight?.(1);
+  }
+
+  /** Adds a report without a permit for a call that has ended. */
+  reportAgain({ outcome, tookMs }: Ended): void {
+    this.ledger.addInFlight?.(1);
+    this.ledger.report(unguardedTerms(0), outcome, tookMs, false);
   }
 
   /** Reports a call, or returns the grant unused. */

@@ -21,7 +21,8 @@ import type { Attempt } from "../repeat/retry-loops";
 import type { Ended, Grant } from "./grant";
 import { Honour } from "./honour";
 import type { InnerCalls } from "./inner";
-import { StreamWatch } from "./stream-watch";
+import { Stalls } from "./stalls";
+import { type DeferredCall, EARLY_MS, StreamWatch } from "./stream-watch";
 
 /** How long an open stream or body may hold the permit of a recovering service. */
 const STREAM_WAIT_MS = 1000;
@@ -180,6 +181,9 @@ export class Permit implements Caller {
   private borrows = false;
   private isLent = false;
   private hasInnerFailure = false;
+  private hasFailed = false;
+  /** Those of the latest stream that has shared this permit. */
+  private innerStalls: Stalls | undefined;
   // What a permit lends: its grant, the unreported outcome of the last inner call, and the share that selected a call
   // whose grant was returned unused.
   private grant: Grant | undefined;
@@ -346,10 +350,14 @@ export class Permit implements Caller {
 
   /** Marks the start of a successful response. */
   responded(): void {
+    this.recordResponse();
+    this.watch(SUCCESS);
+  }
+
+  private recordResponse(): void {
     // The next call of the request may begin before this body ends.
     if (!this.hasEnded && !this.hasInnerFailure) this.scope?.record(this.agent, this.service, SUCCESS);
     this.recordStream();
-    this.watch(SUCCESS);
   }
 
   /** Sets whether the call waits for its caller. That time is no latency, and the call is not in flight. */
@@ -423,29 +431,61 @@ export class Permit implements Caller {
     this.report(SUCCESS);
   }
 
-  /** Like `established`, for a stream whose end can be seen. While the service's streams break, that end is the outcome. */
-  watchStream(): StreamWatch | undefined {
-    const { grant } = this;
+  /**
+   * Like `established`, for a stream whose end can be seen. While it may yet break or stall, it is reported later. A
+   * stream that this process serves has no reads, so it shares no habits with those of its name.
+   */
+  watchStream(role: "read" | "served"): StreamWatch | undefined {
+    const { grant, choice } = this;
     if (this.hasEnded || !grant || grant.isUsed) {
       this.established();
       return undefined;
     }
     const { strikes } = grant.ledger.history;
-    if (!strikes.defersStreams) {
-      this.established();
-      return new StreamWatch(strikes);
-    }
-    const { tookMs } = this.endedNow(SUCCESS);
-    this.recordStream();
-    clearTimeout(this.watched?.timer);
-    this.isQuiet = true;
-    this.updateResting();
-    grant.returnSlot();
-    return new StreamWatch(strikes, (outcome, isOpen) => {
-      // An enclosing guard may run for as long as the stream.
-      if (isOpen || grant.ledger.isRecovering(grant.terms)) grant.settle({ outcome, tookMs });
-      this.end(outcome, { outcome, tookMs });
+    const stalls = role === "read" ? grant.ledger.history.stalls : new Stalls();
+    const guards = this.sharingGuards();
+    for (const guard of guards) guard.innerStalls = stalls;
+    const isRecovering = grant.ledger.isRecovering(grant.terms);
+    const isDistrusted = isRecovering && (stalls.isTroubled || stalls.isStalling);
+    const isHeld = isDistrusted || strikes.defersStreams;
+    const call =
+      isHeld || (!isRecovering && stalls.habits.isPrompt) ? this.defer(grant, isHeld, isDistrusted) : undefined;
+    if (!call) this.established();
+    if (isDistrusted) for (const guard of guards) setTimeout(guard.releaseProbe.bind(guard, grant), EARLY_MS).unref();
+    return new StreamWatch(strikes, stalls, call, () => {
+      grant.isConfined = choice?.recordAgain(TIMEOUT) ?? false;
+      if (guards.every(({ hasEnded, hasFailed }) => hasEnded && !hasFailed)) grant.reportAgain(this.endedNow(TIMEOUT));
     });
+  }
+
+  private sharingGuards(): Permit[] {
+    return this.borrows && this.outer ? [this.outer, ...this.outer.sharingGuards()] : [];
+  }
+
+  /** Reports the probe of a stream that has ended, without waiting any longer for this guard. */
+  private releaseProbe(grant: Grant): void {
+    if (!this.hasEnded && !this.isLent && this.grant === grant && this.pending) grant.settle(this.pending);
+  }
+
+  /** Keeps the call of a stream open. If a distrusted probe's stream ends, a guard around it decides. */
+  private defer(grant: Grant, isHeld: boolean, isDistrusted: boolean): DeferredCall {
+    const { tookMs } = this.endedNow(SUCCESS);
+    const setInFlight = (isInFlight: boolean): void => {
+      this.isQuiet = !isInFlight;
+      if (!this.hasEnded) this.updateResting();
+    };
+    this.recordResponse();
+    clearTimeout(this.watched?.timer);
+    setInFlight(false);
+    grant.returnSlot();
+    const report = (outcome: Outcome, isOpen: boolean): void => {
+      const call = outcome === TIMEOUT ? this.endedNow(outcome) : { outcome, tookMs };
+      // An enclosing guard may run for as long as the stream.
+      const endsProbe = outcome === SUCCESS && (isOpen || !isDistrusted) && grant.ledger.isRecovering(grant.terms);
+      if (endsProbe) grant.settle(call);
+      this.end(outcome, call);
+    };
+    return { isHeld, isDistrusted, setInFlight, report };
   }
 
   /** Counts the call as a success, because another service continues it. Fallbacks still learn how it ends. */
@@ -468,6 +508,8 @@ export class Permit implements Caller {
       this.choice?.recordLoss(contender.isOvertaken && contender.permit === this);
     }
     contender?.noteEnd(this, outcome);
+    this.hasFailed = isFailure(outcome);
+    if (this.hasFailed) this.innerStalls?.noteTrouble();
     let grant = held;
     this.onLeave?.();
     this.endWatch(outcome);
@@ -475,7 +517,7 @@ export class Permit implements Caller {
     const own = call.outcome;
     // A rejection has cut the inner call short.
     if (outcome.result === "cancelled" && this.pending?.outcome.result === "abandoned") this.pending = undefined;
-    if (!isFailure(outcome) || this.hasInnerFailure) {
+    if (!this.hasFailed || this.hasInnerFailure) {
       // An inner call that outlives this one, as a response body does, reports when it ends.
       if (this.isLent) grant = undefined;
       else call = this.pending ?? (this.hasInnerFailure ? { outcome: CANCELLED, tookMs: 0 } : call);

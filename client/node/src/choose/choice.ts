@@ -170,6 +170,13 @@ export class Choice {
     return isFailure(outcome) && this.alternative?.hasJustFailed(now) === false;
   }
 
+  /** Like `record`, for a call that has failed after its success. */
+  recordAgain(outcome: Outcome): boolean {
+    if (this.call) this.call.overdueIn = 0;
+    this.isRecorded = false;
+    return this.record(outcome);
+  }
+
   /** Records that the call's other attempt has ended this one. */
   recordLoss(isOvertaken: boolean): void {
     if (!this.call || this.isRecorded) return;

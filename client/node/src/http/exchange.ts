@@ -10,7 +10,7 @@ import { performance } from "node:perf_hooks";
 import { property } from "../base/shape";
 import { clearTimeout, setTimeout } from "../base/timers";
 import type { Permit } from "../call/permit";
-import type { StreamWatch } from "../call/stream-watch";
+import type { Ending, StreamWatch } from "../call/stream-watch";
 import { outcomeOfAbort, outcomeOfTransfer } from "../outcome/errors";
 import { acceptsStream, CALLERS_ACT, CANCELLED, header, isStream, type Outcome } from "../outcome/outcome";
 import { outcomeOfStatus, OWN_FAULT, SUCCESS, TIMEOUT } from "../outcome/outcome";
@@ -19,6 +19,7 @@ import { Flow } from "./flow";
 import { Idleness } from "./idleness";
 import type { Redirect } from "./redirect";
 import { beforeResponse } from "./responses";
+import { observeReads } from "./stream-reads";
 
 /**
  * No event shows that an upload has begun to wait for the service, or that a request without a socket was destroyed. So
@@ -136,8 +137,9 @@ export class Exchange {
     if (outcome !== SUCCESS) permit.report(outcome);
     else if (isStream(statusCode, header(headers, "content-type"))) {
       clearTimeout(this.timer);
-      this.stream = permit.watchStream();
-      if (!this.stream) this.release();
+      this.stream = permit.watchStream("read");
+      if (this.stream) observeReads(this.request, response, this.stream);
+      else this.release();
     } else permit.responded();
     // The parser has not finished the data that brought the headers.
     process.nextTick(() => {
@@ -151,8 +153,7 @@ export class Exchange {
     this.isSilent = false;
     if (!this.stream) this.permit.hear();
     if (this.response?.complete) this.end(SUCCESS);
-    else if (this.stream) this.stream.noteData();
-    else this.waitFor(this.socket?.isPaused() || this.isUnread() ? "caller" : "service");
+    else if (!this.stream) this.waitFor(this.socket?.isPaused() || this.isUnread() ? "caller" : "service");
   };
 
   private isUnread(): boolean {
@@ -204,9 +205,10 @@ export class Exchange {
   /** Ends a call that this process has cut short. */
   private cancel(reason: unknown): void {
     if (this.hasEnded) return;
+    const outcome = this.isSilent ? TIMEOUT : outcomeOfAbort(reason);
     if (this.response?.complete) this.end(SUCCESS);
-    else if (this.stream) this.end(CALLERS_ACT);
-    else this.end(this.interrupted(this.isSilent ? TIMEOUT : outcomeOfAbort(reason)));
+    else if (this.stream) this.end(outcome === TIMEOUT ? TIMEOUT : CALLERS_ACT);
+    else this.end(this.interrupted(outcome));
   }
 
   private interrupted(outcome: Outcome): Outcome {
@@ -223,7 +225,7 @@ export class Exchange {
   private end(outcome: Outcome): void {
     if (this.hasEnded) return;
     this.release();
-    if (this.stream) this.stream.end(outcome === SUCCESS ? "complete" : outcome === CALLERS_ACT ? "closed" : "broken");
+    if (this.stream) this.stream.end(endingOf(outcome));
     else this.permit.report(outcome);
   }
 
@@ -234,6 +236,11 @@ export class Exchange {
     this.socket?.off("timeout", this.onSilence).off(errorMonitor, this.onSocketError);
     this.socket?.off("data", this.onData).off("resume", this.onData);
   }
+}
+
+function endingOf(outcome: Outcome): Ending {
+  if (outcome.result === "timeout") return "expired";
+  return outcome === SUCCESS ? "complete" : outcome === CALLERS_ACT ? "closed" : "broken";
 }
 
 /** An `http.Agent` has a list of requests for each host. The agents of `tunnel` have one list of their options. */

@@ -1,13 +1,16 @@
-// Observes how the body of a stream ends, without reading ahead or limiting it.
+// Observes the reads of a stream and its end, without reading ahead or limiting it.
 
 import type { UnderlyingSource } from "node:stream/web";
 
 import type { Limit } from "../call/limit";
 import type { Permit } from "../call/permit";
-import type { StreamWatch } from "../call/stream-watch";
+import type { Ending, StreamWatch } from "../call/stream-watch";
 import { outcomeOfAbort, outcomeOfError } from "../outcome/errors";
-import { SUCCESS } from "../outcome/outcome";
+import { type Outcome, SUCCESS, TIMEOUT } from "../outcome/outcome";
 import { closeBody, type Controller, isByteStream, observableBody, withBody } from "./download";
+
+/** Ends a stream that was dropped with its reader. */
+const unreachable = new FinalizationRegistry<StreamWatch>((watch) => watch.end("closed"));
 
 /** Returns an equal response, and ends its call now or with its body. */
 export function observeStream(response: Response, permit: Permit, limit: Limit): Response {
@@ -18,26 +21,33 @@ export function observeStream(response: Response, permit: Permit, limit: Limit):
     permit.established();
     return response;
   }
-  const watch = permit.watchStream();
+  const watch = permit.watchStream("read");
   return watch ? withBody(response, relay(source, watch, limit), limit) : response;
 }
 
 function relay(source: ReadableStream<Uint8Array>, watch: StreamWatch, limit: Limit): ReadableStream<Uint8Array> {
   const type = isByteStream(source) ? "bytes" : undefined;
   const reader = source.getReader();
+  const end = (ending: Ending): void => {
+    unreachable.unregister(watch);
+    if (watch.end(ending) || ending === "expired") limit.onEnd?.(TIMEOUT);
+  };
   const start = (controller: Controller): void => {
+    unreachable.register(controller, watch, watch);
     reader.closed.catch((error: unknown) => {
-      const isBroken = !limit.signal.aborted && isBreak(error);
       const outcome = limit.signal.aborted ? outcomeOfAbort(limit.signal.reason) : outcomeOfError(error);
-      if (isBroken || outcome.result === "timeout") limit.onEnd?.(outcome);
-      watch.end(isBroken ? "broken" : "closed");
+      if (!limit.signal.aborted && isBreak(outcome)) {
+        limit.onEnd?.(outcome);
+        end("broken");
+      } else end(outcome.result === "timeout" ? "expired" : "closed");
       controller.error(error);
     });
   };
   const pull = async (controller: Controller): Promise<void> => {
+    watch.setWaiting(true);
     const { done, value } = await reader.read();
     if (done) {
-      watch.end("complete");
+      end("complete");
       closeBody(controller);
     } else {
       watch.noteData();
@@ -45,14 +55,13 @@ function relay(source: ReadableStream<Uint8Array>, watch: StreamWatch, limit: Li
     }
   };
   const cancel = (reason: unknown): Promise<void> => {
-    watch.end("closed");
+    end("closed");
     return reader.cancel(reason);
   };
   return new ReadableStream({ type, start, pull, cancel } as UnderlyingSource<Uint8Array>, { highWaterMark: 0 });
 }
 
 /** The timeout and the destruction of a dispatcher are the caller's acts. */
-function isBreak(error: unknown): boolean {
-  const { result, classes } = outcomeOfError(error);
+function isBreak({ result, classes }: Outcome): boolean {
   return result === "failure" && !classes?.includes("UND_ERR_DESTROYED");
 }

@@ -1,7 +1,8 @@
 // What this process has seen of a service's responses.
 
 import { OwnQueue } from "../call/own-queue";
-import { Strikes } from "../call/stream-watch";
+import { Stalls } from "../call/stalls";
+import { Strikes } from "../call/strikes";
 import type { Lateness } from "../repeat/lateness";
 import { RetryLoops } from "../repeat/retry-loops";
 
@@ -20,6 +21,7 @@ export class History {
   lastSuccess: { readonly tookMs: number; readonly ended: number } | undefined;
   readonly queue = new OwnQueue();
   readonly strikes = new Strikes();
+  readonly stalls = new Stalls();
   readonly retries = new RetryLoops();
   /** Created by the first repeatable call. */
   lateness: Lateness | undefined;
