@@ -24,6 +24,7 @@ use super::kinds;
 use super::roster::{PathId, Roster};
 use super::truth::Window;
 use crate::fabric::node_name;
+use crate::outcome::choice::repair_time;
 use course::Course;
 use experience::Experience;
 use incidents::ShownIncident;
@@ -160,6 +161,16 @@ struct Subject<'a> {
 }
 
 impl Subject<'_> {
+    /// An instance that callers avoid is known to be repaired only at its next call.
+    fn dates_repair(self, end: f64) -> bool {
+        let Self { facts: Facts { truth, roster, .. }, path, .. } = self;
+        let is_chosen = |name| roster.find(name).and_then(|instance| roster.chosen_from(instance)) == Some(path);
+        let faults = truth.faults().filter(|(fault, ..)| fault.what.service().is_some_and(is_chosen));
+        faults.filter_map(|(_, began, ended)| began.zip(ended)).any(|(began, ended)| {
+            (ended.as_secs_f64()..(ended + repair_time(ended - began)).as_secs_f64()).contains(&end)
+        })
+    }
+
     /// Whether an operator has given a command for it by then. Commands start and end incidents, and L10 checks them.
     fn is_operated(self, at: f64) -> bool {
         let levels = self.facts.roster.levels(self.path).iter();

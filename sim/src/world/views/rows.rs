@@ -67,9 +67,7 @@ impl<'a> RowCheck<'a> {
         self.check_trend(context, row, score);
         let Some(since) = row.since else { return };
         if row.verdict == Verdict::Healthy {
-            if !self.dates_repair(since) {
-                score.time(self.subject, context, Edge::End, since, &self.subject.course.troubles);
-            }
+            score.time(self.subject, context, Edge::End, since, &self.subject.course.troubles);
         } else if !self.subject.course.is_healthy(context.at) {
             // Callers that avoid a sick instance suffer only now and then, but its fault has no break.
             let dates_instance = row.sick_since.is_some_and(|sick| (sick..troubles[0].start.start).contains(&since));
@@ -78,16 +76,6 @@ impl<'a> RowCheck<'a> {
             }
             self.check_start_stays(context, since, score);
         }
-    }
-
-    /// An instance that callers avoid is known to be repaired only at its next call.
-    fn dates_repair(&self, end: f64) -> bool {
-        let Subject { facts: Facts { truth, roster, .. }, path, .. } = self.subject;
-        let is_chosen = |name| roster.find(name).and_then(|instance| roster.chosen_from(instance)) == Some(path);
-        let faults = truth.faults().filter(|(fault, ..)| fault.what.service().is_some_and(is_chosen));
-        faults.filter_map(|(_, began, ended)| began.zip(ended)).any(|(began, ended)| {
-            (ended.as_secs_f64()..(ended + repair_time(ended - began)).as_secs_f64()).contains(&end)
-        })
     }
 
     fn check_verdict(&mut self, context: &Context, row: &Row, side: Option<&Course>, score: &mut Score) {

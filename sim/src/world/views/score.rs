@@ -85,6 +85,9 @@ impl Score {
         shown: f64,
         troubles: impl IntoIterator<Item = &'t Trouble>,
     ) {
+        if edge != Edge::Start && subject.dates_repair(shown) {
+            return;
+        }
         // A view cannot know for how long a trouble will go on.
         let distance = |range: &Range<f64>| (range.start.min(context.at) - shown).max(shown - range.end).max(0.0);
         let ranges =
