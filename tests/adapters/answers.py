@@ -1,4 +1,4 @@
-"""What a healthy pod answers. A request's query says how:
+"""What a pod answers, unless it has a fault of its own. A request's query says how:
 
 | parameter | meaning |
 |---|---|
@@ -6,12 +6,15 @@
 | `delay` | the seconds before the response |
 | `size` | the bytes of its body |
 | `flow` | the seconds for which the body flows instead, in small pieces |
+| `rate` | the pieces a second |
 | `type` | its media type |
+| `think`, `linger` | the seconds of silence before the first piece, and after the last |
 | `redirect` | the status of a redirect to the same query without this parameter, at the origin `to` if that is given |
 | `first` | the status that the call's first attempt gets, or `reset` |
 """
 
 import asyncio
+from enum import Enum
 from urllib.parse import urlencode
 
 from protocols import Exchange, Headers
@@ -21,20 +24,55 @@ PIECE = b"data: x\n\n"
 PIECES_PER_SECOND = 10
 
 
+class FlowFault(Enum):
+    STALLS_BEFORE_DATA = "before-data"
+    STALLS_AFTER_DATA = "after-data"
+    ERROR_EVENT = "error-event"
+
+
+class Flows:
+    """Sends the flowing bodies of a service. Those that have stalled continue at its repair."""
+
+    def __init__(self) -> None:
+        self._fault: FlowFault | None = None
+        self._is_repaired = asyncio.Event()
+
+    def set_fault(self, fault: FlowFault | None) -> None:
+        self._fault = fault
+        self._is_repaired.clear() if fault else self._is_repaired.set()
+
+    async def send(self, exchange: Exchange, query: Query) -> None:
+        fault = self._fault
+        if fault is FlowFault.ERROR_EVENT:
+            await exchange.write(b"data: error\n\n")
+            return
+        await asyncio.sleep(float(query.get("think", 0)))
+        if fault is FlowFault.STALLS_BEFORE_DATA:
+            await self._is_repaired.wait()
+        for _ in range(body_length(query) // len(PIECE)):
+            await exchange.write(PIECE)
+            await asyncio.sleep(1 / piece_rate(query))
+            if fault is FlowFault.STALLS_AFTER_DATA:
+                await self._is_repaired.wait()
+        await asyncio.sleep(float(query.get("linger", 0)))
+
+
+def piece_rate(query: Query) -> int:
+    return int(query.get("rate", PIECES_PER_SECOND))
+
+
 def body_length(query: Query) -> int:
-    return round(float(query["flow"]) * PIECES_PER_SECOND) * len(PIECE) if "flow" in query else int(query.get("size", 2))
+    return round(float(query["flow"]) * piece_rate(query)) * len(PIECE) if "flow" in query else int(query.get("size", 2))
 
 
-async def answer(exchange: Exchange, query: Query, headers: Headers) -> None:
+async def answer(exchange: Exchange, query: Query, headers: Headers, flows: Flows) -> None:
     await asyncio.sleep(float(query.get("delay", 0)))
     if "redirect" in query:
         rest = urlencode({name: value for name, value in query.items() if name != "redirect"})
         await send(exchange, int(query["redirect"]), [*headers, ("location", f"{query.get('to', '')}/?{rest}")])
     elif "flow" in query:
         await exchange.begin(200, [*headers, ("content-type", query.get("type", "text/plain"))])
-        for _ in range(body_length(query) // len(PIECE)):
-            await exchange.write(PIECE)
-            await asyncio.sleep(1 / PIECES_PER_SECOND)
+        await flows.send(exchange, query)
         await exchange.end()
     else:
         await send(exchange, 200, headers, b"x" * body_length(query))

@@ -56,7 +56,7 @@ async fn obey(callers: Arc<Callers>, line: String) {
         "send" => {
             let caller = Arc::clone(&callers()[&options["client"]]);
             let patience = number(&options, "cancel").map_or(Duration::MAX, Duration::from_millis);
-            match tokio::time::timeout(patience, caller.send(&options)).await {
+            match tokio::time::timeout(patience, caller.call(&options)).await {
                 Ok(Ok(answer)) => answer,
                 Ok(Err(error)) if is_rejection(&error) => format!("rejected {error}"),
                 Ok(Err(error)) => format!("failed {:#}", anyhow::Error::new(error)),
@@ -79,7 +79,14 @@ impl Caller {
     fn open(options: Options) -> Self {
         let plain = reqwest::Client::builder().no_proxy().pool_max_idle_per_host(100);
         let plain = if number(&options, "http2") == Some(1) { plain.http2_prior_knowledge() } else { plain };
-        let breaker = (options["mode"] != "plain").then(Client::connect_default);
+        let plain = match number(&options, "silence") {
+            Some(silence) => plain.read_timeout(Duration::from_millis(silence)),
+            None => plain,
+        };
+        let breaker = (options["mode"] != "plain").then(|| match number(&options, "workers") {
+            Some(workers) => Client::connect_default().with_workers(workers),
+            None => Client::connect_default(),
+        });
         Self { options, plain: plain.build().expect("the settings are valid"), breaker, unread: Mutex::default() }
     }
 
@@ -102,6 +109,13 @@ impl Caller {
         if self.options.contains_key("hook") { http.with(intercept) } else { http }.build()
     }
 
+    async fn call(&self, options: &Options) -> Result<String> {
+        let Some((breaker, name)) = self.breaker.as_ref().zip(options.get("around")) else {
+            return self.send(options).await;
+        };
+        breaker.run(name, self.send(options)).await.map_err(Error::middleware)?
+    }
+
     async fn send(&self, options: &Options) -> Result<String> {
         let (http, url) = (self.http(), &options["url"]);
         let request = match number(options, "upload") {
@@ -114,11 +128,27 @@ impl Caller {
         let (status, mut length) = (response.status().as_u16(), 0);
         match options.get("read").map(String::as_str) {
             Some("never") => self.unread.lock().expect("no command panics").push(response),
-            Some(_) => drop(response),
+            Some("none") => drop(response),
+            Some(extent) => length = read_events(response, extent, number(options, "pause").unwrap_or(0)).await?,
             None => length = response.bytes().await?.len(),
         }
         Ok(format!("answered {status} {length}"))
     }
+}
+
+async fn read_events(mut response: Response, extent: &str, pause: u64) -> Result<usize> {
+    let (pause, mut length) = (Duration::from_millis(pause), 0);
+    tokio::time::sleep(pause).await;
+    while let Some(piece) = response.chunk().await?.filter(|_| extent != "first") {
+        if String::from_utf8_lossy(&piece).contains("error") {
+            return Err(Error::Middleware(anyhow::anyhow!("an error event")));
+        }
+        if length == 0 {
+            tokio::time::sleep(pause).await;
+        }
+        length += piece.len();
+    }
+    Ok(length)
 }
 
 /// Serves for both hooks: it reads a body that is in memory, and any error fails its call.

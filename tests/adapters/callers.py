@@ -13,6 +13,8 @@ connections, and retries only as it does by default.
 | `http2=1` | the server speaks only HTTP/2; otherwise only HTTP/1.1 |
 | `serial=1` | no two calls will overlap |
 | `pool` | the most connections to a host; further requests queue |
+| `workers` | that option of the breakerd client |
+| `silence` | a read timeout, for a client that has this setting beside a `timeout` for the whole call |
 | `retries` | the client's own retries must cover a `status` of 503, or a lost `connection` |
 | `resend=0` | a client that sends a POST again by default, after a lost connection, is told not to |
 | `named=1` | a request's service is the parameter `service` of its query |
@@ -31,6 +33,10 @@ connections, and retries only as it does by default.
 | `source=once` | those come from a stream that can be read only once, and whose length is unknown |
 | `read=none` | it closes the response without reading it |
 | `read=never` | it keeps the response open and unread until `close` |
+| `read=events` | it reads each piece as it arrives, and fails if one contains `error` |
+| `read=first` | it closes the response after the first piece, and answers with a length of 0 |
+| `pause` | with `read=events`, it sleeps for this time before the first piece, and again after it |
+| `around` | with `read=events`, a guard for this service encloses the request and the reading, unless the mode is `plain` |
 | `cancel` | it cancels the call after this time |
 
 `close`, with the option `client`, waits until the agent has counted all calls, closes both clients, and answers `ok`.

@@ -158,7 +158,7 @@ async def errors_among_calls(trial: Trial) -> None:
     await trial.alternate(30, 3, *[{"delay": 0.15, "upload": 1000, "source": "once"}] * 5, {"first": "500", "is_spared": True})
 
 
-def _over_both(case: Case) -> list[Case]:
+def over_both(case: Case) -> list[Case]:
     http2 = replace(case, name=f"{case.name}/h2", layout=replace(case.layout, is_http2=True))
     return [replace(case, name=f"{case.name}/h1"), http2]
 
@@ -168,13 +168,13 @@ def _case(name: str, script: Callable[[Trial], Awaitable[None]], judge: Judge = 
 
 
 def cases() -> Iterator[Case]:
-    yield from _over_both(_case("serial-calls", serial_calls, keeps_connections, serial=1))
+    yield from over_both(_case("serial-calls", serial_calls, keeps_connections, serial=1))
     yield _case("guard-for-each-call", serial_calls, keeps_connections, guard="each")
     methods: dict[str, dict[str, Any]] = {"get": {}, "post": {"upload": 10, "source": "once"}}
     for idle in (Idle.CLOSED, Idle.CLOSED_UNNOTICED, Idle.FORGOTTEN):
         for method, options in methods.items():
             script = partial(bursts_after_idleness, **options)
-            yield from _over_both(Case(f"idle/{idle.value}/{method}", script, counts_no_failure, Layout(idle=idle)))
+            yield from over_both(Case(f"idle/{idle.value}/{method}", script, counts_no_failure, Layout(idle=idle)))
     yield _case("queue/long", long_queue, leaves_out_the_queue, pool=POOL)
     yield _case("queue/beside-streams", queue_beside_streams, leaves_out_the_queue, pool=POOL)
     blockers: dict[str, dict[str, Any]] = {
@@ -185,17 +185,17 @@ def cases() -> Iterator[Case]:
     for name, blocker in blockers.items():
         yield _case(f"queue/behind-{name}/waiting", partial(blocked_queue, **blocker), pool=POOL, named=1)
         yield _case(f"queue/behind-{name}/timing-out", partial(blocked_queue, gives_up=True, **blocker), pool=POOL, named=1)
-    yield from _over_both(Case("slow-handshakes", slow_handshakes, counts_no_failure, Layout(handshake=2.5)))
+    yield from over_both(Case("slow-handshakes", slow_handshakes, counts_no_failure, Layout(handshake=2.5)))
     yield Case("addresses/rotating/h1", rotating_addresses, counts_no_failure, Layout(requests_per_connection=3))
     yield Case("addresses/rotating/h2", rotating_addresses, counts_no_failure, Layout(is_http2=True))
     yield _case("addresses/rolling-deploy", rolling_deploy, does_no_harm)
-    yield from _over_both(_case("aged-connections", aged_connections))
-    yield from _over_both(_case("redirects", redirects))
-    yield from _over_both(_case("upload/large", partial(uploads, upload=4 * MEGABYTE)))
-    yield from _over_both(_case("upload/one-shot", partial(uploads, upload=MEGABYTE // 4, source="once")))
-    yield from _over_both(_case("unread-bodies", unread_bodies))
-    yield from _over_both(_case("cancellations", cancellations))
-    yield from _over_both(_case("errors-among-calls", errors_among_calls, does_no_harm))
+    yield from over_both(_case("aged-connections", aged_connections))
+    yield from over_both(_case("redirects", redirects))
+    yield from over_both(_case("upload/large", partial(uploads, upload=4 * MEGABYTE)))
+    yield from over_both(_case("upload/one-shot", partial(uploads, upload=MEGABYTE // 4, source="once")))
+    yield from over_both(_case("unread-bodies", unread_bodies))
+    yield from over_both(_case("cancellations", cancellations))
+    yield from over_both(_case("errors-among-calls", errors_among_calls, does_no_harm))
     yield _case("retries/status", partial(retried_calls, first="503"), does_no_harm, retries="status")
     yield _case("retries/connection", partial(retried_calls, first="reset"), does_no_harm, retries="connection")
     yield _case("later-interceptor/errors", calls_after_an_error, does_no_harm, hook="errors")

@@ -15,13 +15,14 @@ import broken
 import healthy
 import known
 import sick
+import streams
 from adapters import Adapter, adapters
 from callers import UnsupportedError
 from known import Result
 from stage import Stage
 from trial import Case, Trial
 
-CASES = [*healthy.cases(), *sick.cases(), *broken.cases()]
+CASES = [*healthy.cases(), *sick.cases(), *streams.cases(), *broken.cases()]
 RUN_TIMEOUT = 180  # Seconds, twice the longest case.
 START_INTERVAL = 0.25  # Seconds, between the cases that mostly wait. Together, their handshakes would delay the other cases.
 
@@ -34,6 +35,7 @@ GATE_CASES = [
     *("sick-pod/500/one-address/serial/h1", "sick-pod/429/four-addresses/serial/h2"),
     *("sick-pod/hangs/four-addresses/overlapping/h2", "sick-pod/refuses/four-addresses/serial/h1"),
     *("sick-pod/silent/four-addresses/serial/h1", "hang-behind-a-small-pool/beside-*", "resets-under-load/one-shot/h1"),
+    *("streams/slow-first-data/with-workers", "sick-streams/before-data/h1", "sick-streams/error-event/h1"),
     *("broken-pod/repaired/*/h1", "broken-pod/removed"),
 ]
 

@@ -67,6 +67,7 @@ class Service:
         self.requests: Counter[str] = Counter()  # By key.
         self.uploads: dict[str, int] = {}  # The length of each key's latest body.
         self.connections = 0
+        self.flows = answers.Flows()
         self.resets_every = 0  # Every nth request has its connection reset.
         self._turns = itertools.cycle(self.pods)
         self._listeners: dict[str, socket.socket] = {}
@@ -213,4 +214,4 @@ class Connection:
         elif pod.fault in (Fault.ERRORS, Fault.THROTTLES):
             await answers.send(exchange, int(pod.fault.value), headers)
         else:
-            await answers.answer(exchange, query, headers)
+            await answers.answer(exchange, query, headers, service.flows)

@@ -5,10 +5,11 @@ It must run in network and mount namespaces of its own.
 
 import asyncio
 import itertools
+import json
 import os
 import ssl
 import subprocess
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Mapping
 from contextlib import AsyncExitStack, asynccontextmanager
 from pathlib import Path
 
@@ -29,6 +30,8 @@ class Stage:
         self._callers: dict[str, asyncio.Task[Caller]] = {}
         self._environment = {"HOME": str(folder), "PATH": os.environ["PATH"], "BREAKERD_SOCKET": f"{folder}/agent.sock"}
         self._environment |= dict.fromkeys(("SSL_CERT_FILE", "NODE_EXTRA_CA_CERTS"), f"{folder}/cert.pem")
+        self._config, self._policies, self._reloading = folder / "agent.yaml", dict[str, object](), asyncio.Lock()
+        self._config.write_text("{}")
         (folder / "resolv.conf").write_text("nameserver 127.0.0.1\n")
         for command in (
             "mount --bind resolv.conf /etc/resolv.conf",
@@ -45,6 +48,7 @@ class Stage:
         agent = await asyncio.create_subprocess_exec(
             self._programs / "breakerd",
             *(f"--socket={self._environment['BREAKERD_SOCKET']}", "--gossip-listen=off", "--http-listen=off"),
+            f"--config={self._config}",
             env=self._environment,
             stderr=subprocess.DEVNULL,
         )
@@ -57,7 +61,7 @@ class Stage:
         caller, port = await self._caller(adapter), next(self._ports)
         client, _ = await caller.ask("open", mode=mode, http2=int(case.layout.is_http2), **case.client)
         service = Service(case.layout, port, self._tls[case.layout.is_http2] if adapter.has_tls else None)
-        trial = Trial(caller, client, service, f"s{port}.{DOMAIN}", self)
+        trial = Trial(caller, client, service, f"s{port}.{DOMAIN}", self, is_plain=mode == "plain")
         trial.publish(service.addresses)
         try:
             yield trial
@@ -72,6 +76,13 @@ class Stage:
 
     def lookups(self, host: str) -> int:
         return self._names.lookups[host]
+
+    async def set_policy(self, name: str, policy: Mapping[str, object]) -> None:
+        async with self._reloading:
+            self._policies[name] = {"circuit_breaker": policy}
+            self._config.write_text(json.dumps({"services": self._policies}))
+            if not await self.breakerctl("reload"):
+                raise RuntimeError(f"the agent has refused the policy {policy}")
 
     async def breakerctl(self, *arguments: str) -> bytes:
         """Returns its output, or nothing if it fails."""

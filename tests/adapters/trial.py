@@ -15,7 +15,7 @@ from callers import Caller
 from pods import Layout, Pod, Service
 
 PATIENT = 30.0  # Seconds, the timeout of a call that is not meant to reach it.
-OPTIONS_OF_SEND = ("upload", "source", "read", "cancel")
+OPTIONS_OF_SEND = ("upload", "source", "read", "pause", "around", "cancel")
 
 
 @dataclass
@@ -32,15 +32,16 @@ class Call:
 class Operator(Protocol):
     def publish(self, host: str, addresses: list[str]) -> None: ...
     def lookups(self, host: str) -> int: ...
+    async def set_policy(self, name: str, policy: Mapping[str, object]) -> None: ...
     async def breakerctl(self, *arguments: str) -> bytes: ...
 
 
 class Trial:
     """Both trials of a case number their calls alike."""
 
-    def __init__(self, caller: Caller, client: str, service: Service, host: str, operator: Operator) -> None:
+    def __init__(self, caller: Caller, client: str, service: Service, host: str, operator: Operator, *, is_plain: bool) -> None:
         self._caller, self._client, self._operator, self._host = caller, client, operator, host
-        self.service = service
+        self.service, self._is_plain = service, is_plain
         self.name = f"{host}:{service.port}"
         self.origin, self.other_origin = (
             f"{'https' if service.tls else 'http'}://{each}{self.name}" for each in ("", "other-")
@@ -50,6 +51,7 @@ class Trial:
         self.phase = "warm-up"
         self.waiting = self.most_waiting = 0
         self.status: Mapping[str, Any] = {}  # The agent's, of the service at the end.
+        self.verdicts: list[str] = []  # The agent's, at each `note_verdict`.
         self.unmet: list[str] = []  # What the script has waited for in vain.
         self.is_over = False  # Set for a twin that would only keep waiting for timeouts.
 
@@ -63,6 +65,13 @@ class Trial:
     async def read_status(self) -> Mapping[str, Any]:
         status: Mapping[str, Any] = json.loads(await self._operator.breakerctl("status", self.name))["services"][0]
         return status
+
+    async def note_verdict(self) -> None:
+        if not self._is_plain:
+            self.verdicts.append((await self.read_status())["health"]["verdict"])
+
+    async def set_policy(self, **policy: object) -> None:
+        await self._operator.set_policy(self.name, policy)
 
     async def is_named(self, pod: Pod) -> bool:
         """Returns whether the agent names the pod as an outlier."""
@@ -109,7 +118,8 @@ class Trial:
         await (await self.start_steadily(rate, seconds, *kinds))
 
     async def _send(self, call: Call, query: answers.Query, sent: dict[str, Any], timeout: float, attempts: int) -> None:
-        url, length = f"{self.origin}/?{urlencode(query)}", 0 if "read" in sent else answers.body_length(query)
+        url = f"{self.origin}/?{urlencode(query)}"
+        length = answers.body_length(query) if sent.get("read") in (None, "events") else 0
         self.waiting += 1
         self.most_waiting = max(self.most_waiting, self.waiting)
         for _ in range(attempts):

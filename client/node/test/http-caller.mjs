@@ -4,6 +4,7 @@
 import https from "node:https";
 import { createInterface } from "node:readline";
 import { Readable } from "node:stream";
+import { setTimeout as sleep } from "node:timers/promises";
 
 import axios from "axios";
 import got from "got";
@@ -19,9 +20,15 @@ function* pieces(length) {
   for (let at = 0; at < length; at += PIECE) yield Buffer.alloc(Math.min(PIECE, length - at), "x");
 }
 
-async function lengthOf(body) {
+async function lengthOf(body, read, pause) {
   let length = 0;
-  for await (const piece of body) length += piece.length;
+  if (pause) await sleep(Number(pause));
+  for await (const piece of body) {
+    if (read === "first") break;
+    if (read && Buffer.from(piece).includes("error")) throw new Error("an error event");
+    if (pause && !length) await sleep(Number(pause));
+    length += piece.length;
+  }
   return length;
 }
 
@@ -66,7 +73,8 @@ const kinds = {
 
 const verbs = {
   async open(number, settings) {
-    const client = settings.mode === "plain" ? undefined : new Client();
+    const workers = settings.workers && Number(settings.workers);
+    const client = settings.mode === "plain" ? undefined : new Client({ workers });
     const name = settings.named && ((url) => url.searchParams.get("service"));
     const options = { balance: settings.mode === "balanced", name };
     const request = !settings.hook && (await kinds[process.argv[2]](settings, client, options));
@@ -74,18 +82,23 @@ const verbs = {
     return request ? "ok" : "unsupported";
   },
 
-  async send(_, { client, url, timeout, upload, source, read, cancel }) {
+  async send(_, { client, url, timeout, upload, source, read, pause, around, cancel }) {
     const body = upload && (source ? Readable.from(pieces(Number(upload))) : "x".repeat(Number(upload)));
     const caller = new AbortController();
     const timer = cancel
       ? setTimeout(() => caller.abort(), Number(cancel))
       : setTimeout(() => caller.abort(new DOMException("timed out", "TimeoutError")), Number(timeout));
-    try {
+    const call = async () => {
       const request = { url, method: upload ? "POST" : "GET", body, signal: caller.signal, timeout: Number(timeout) };
       const reply = await callers.get(client).request(request);
       if (read === "never") unread.push(reply);
       if (read === "none") await reply.close();
-      return `answered ${reply.status} ${read ? 0 : await lengthOf(reply.body)}`;
+      const isUnread = read === "never" || read === "none";
+      return `answered ${reply.status} ${isUnread ? 0 : await lengthOf(reply.body, read, pause)}`;
+    };
+    try {
+      const service = around && callers.get(client).client?.service(around);
+      return await (service ? service.guard(call) : call());
     } catch (error) {
       return `${rejectionOf(error) ? "rejected" : "failed"} ${JSON.stringify(`${error} ${error.cause ?? ""}`)}`;
     } finally {

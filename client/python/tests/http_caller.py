@@ -6,7 +6,9 @@ import importlib
 import os
 import ssl
 import sys
+import time
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import aclosing, closing
 from urllib.parse import parse_qs, urlsplit
 
 import breakerd
@@ -33,20 +35,53 @@ async def async_pieces(length):
         yield piece
 
 
+def length_of_event(piece):
+    if b"error" in piece:
+        raise RuntimeError("an error event")
+    return len(piece)
+
+
+def read_events(events, read, pause):
+    length = 0
+    time.sleep(pause)
+    for piece in events:
+        if read == "first":
+            break
+        time.sleep(0 if length else pause)
+        length += length_of_event(piece)
+    return length
+
+
+async def read_async_events(events, read, pause):
+    length = 0
+    await asyncio.sleep(pause)
+    async for piece in events:
+        if read == "first":
+            break
+        await asyncio.sleep(0 if length else pause)
+        length += length_of_event(piece)
+    return length
+
+
 class Caller:
     is_async = False
 
-    def __init__(self, mode, http2, serial=None, pool=None, retries=None, named=None, hook=None, guard=None, **_):
+    def __init__(self, mode, http2, serial=None, pool=None, retries=None, named=None, hook=None, guard=None, **others):
         refuse_if(hook or (http2 == "1" and not (self.is_async or serial)))
-        self.client = None if mode == "plain" else breakerd.Client()
+        self.client = None if mode == "plain" else breakerd.Client(workers=int(others.get("workers", 0)) or None)
+        self.silence = int(others.get("silence", 0)) / 1000 or None
         self.balance, self.guards_each, self.unread = mode == "balanced", guard, []
         self.naming = {"key": lambda request: parse_qs(urlsplit(str(request.url)).query)["service"][0]} if named else {}
         self.http = self.open(http2 == "1", pool and int(pool), retries)
 
-    async def call(self, url, timeout, upload=None, source=None, read=None, cancel=None):
+    async def call(self, url, timeout, upload=None, source=None, read=None, pause=0, around=None, cancel=None):
         refuse_if(cancel and not self.is_async)
         body = upload and ((async_pieces if self.is_async else pieces)(int(upload)) if source else b"x" * int(upload))
-        task = asyncio.ensure_future(self.run(self.send, "POST" if upload else "GET", url, body, int(timeout) / 1000, read))
+        send, arguments = self.send, ["POST" if upload else "GET", url, body, int(timeout) / 1000, read]
+        if read in ("events", "first"):
+            send = self.client.service(around).guard(self.stream) if around and self.client else self.stream
+            arguments = [url, int(timeout) / 1000, read, int(pause) / 1000]
+        task = asyncio.ensure_future(self.run(send, *arguments))
         if cancel:
             asyncio.get_running_loop().call_later(int(cancel) / 1000, task.cancel)
         try:
@@ -91,10 +126,14 @@ class Requests(Caller):
             self.unread.append(response) if read == "never" else response.close()
         return response.status_code, 0 if read else len(response.content)
 
+    def stream(self, url, timeout, read, pause):
+        with self.http.get(url, timeout=timeout, stream=True) as response:
+            return response.status_code, read_events(response.iter_content(None), read, pause)
+
 
 class Httpx(Caller):
     def open(self, is_http2, pool, retries):
-        refuse_if(retries or (pool and not self.is_async))
+        refuse_if(retries or (pool and not self.is_async) or (is_http2 and self.silence))
         httpx = importlib.import_module(sys.argv[1].removesuffix("-async"))
         limits = httpx.Limits(max_connections=pool or IDLE_MAX, max_keepalive_connections=IDLE_MAX)
         kind, context = httpx.AsyncClient if self.is_async else httpx.Client, ssl.create_default_context(cafile=TRUST)
@@ -115,6 +154,10 @@ class Httpx(Caller):
             self.unread.append(response) if read == "never" else response.close()
         return response.status_code, 0 if read else len(response.content)
 
+    def stream(self, url, timeout, read, pause):
+        with closing(self.begin("GET", url, None, timeout, read)) as response:
+            return response.status_code, read_events(response.iter_bytes(), read, pause)
+
 
 class AsyncHttpx(Httpx):
     is_async = True
@@ -124,6 +167,10 @@ class AsyncHttpx(Httpx):
         if read:
             self.unread.append(response) if read == "never" else await response.aclose()
         return response.status_code, 0 if read else len(response.content)
+
+    async def stream(self, url, timeout, read, pause):
+        async with aclosing(await self.begin("GET", url, None, timeout, read)) as response:
+            return response.status_code, await read_async_events(response.aiter_bytes(), read, pause)
 
     def close(self):
         return self.http.aclose()
@@ -153,6 +200,10 @@ class Aiohttp(Caller):
         if read:
             self.unread.append(response) if read == "never" else response.release()
         return response.status, 0 if read else len(await response.read())
+
+    async def stream(self, url, timeout, read, pause):
+        async with self.http.get(url, timeout=self.timeout(total=timeout, sock_read=self.silence)) as response:
+            return response.status, await read_async_events(response.content.iter_any(), read, pause)
 
 
 KINDS = {"requests": Requests, "httpx": Httpx, "httpx-async": AsyncHttpx, "httpx2-async": AsyncHttpx, "aiohttp": Aiohttp}

@@ -3,6 +3,7 @@ package main
 
 import (
 	"bufio"
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -54,7 +55,7 @@ func open(given options) *caller {
 	c.open, c.end = context.WithCancel(context.Background())
 	var shared http.RoundTripper = c.base
 	if given["mode"] != "plain" {
-		c.client = breakerd.New(breakerd.Options{})
+		c.client = breakerd.New(breakerd.Options{Workers: given.number("workers")})
 		shared = c.guard(given)
 	}
 	c.transport = func() http.RoundTripper {
@@ -75,18 +76,24 @@ func (c *caller) guard(given options) *breakerd.Transport {
 }
 
 func (c *caller) send(given options) string {
-	status, length, err := c.call(given)
+	call := func(ctx context.Context) (string, error) { return c.call(ctx, given) }
+	var answer string
+	var err error
+	if name := given["around"]; name != "" && c.client != nil {
+		answer, err = breakerd.Do(c.open, c.client.Service(name), call)
+	} else {
+		answer, err = call(c.open)
+	}
 	switch {
 	case errors.As(err, new(*breakerd.RejectedError)):
 		return fmt.Sprintf("rejected %q", err)
 	case err != nil:
 		return fmt.Sprintf("failed %q", err)
 	}
-	return fmt.Sprint("answered ", status, length)
+	return answer
 }
 
-func (c *caller) call(given options) (status int, length int64, err error) {
-	ctx := c.open
+func (c *caller) call(ctx context.Context, given options) (string, error) {
 	if wait := given.duration("cancel"); wait > 0 {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithCancel(ctx)
@@ -101,19 +108,38 @@ func (c *caller) call(given options) (status int, length int64, err error) {
 	}
 	request, err := http.NewRequestWithContext(ctx, method, given["url"], body)
 	if err != nil {
-		return 0, 0, err
+		return "", err
 	}
 	response, err := (&http.Client{Transport: c.transport(), Timeout: given.duration("timeout")}).Do(request)
 	if err != nil {
-		return 0, 0, err
+		return "", err
 	}
-	if given["read"] == "" {
+	var length int64
+	switch given["read"] {
+	case "":
 		length, err = io.Copy(io.Discard, response.Body)
+	case "first":
+		_, err = io.CopyN(io.Discard, response.Body, 1)
+	case "events":
+		time.Sleep(given.duration("pause"))
+		length, err = io.Copy(&events{pause: given.duration("pause")}, response.Body)
 	}
 	if given["read"] != "never" {
 		_ = response.Body.Close()
 	}
-	return response.StatusCode, length, err
+	return fmt.Sprint("answered ", response.StatusCode, length), err
+}
+
+// events takes the pieces of a stream, and pauses after the first.
+type events struct{ pause time.Duration }
+
+func (e *events) Write(piece []byte) (int, error) {
+	if bytes.Contains(piece, []byte("error")) {
+		return 0, errors.New("an error event")
+	}
+	time.Sleep(e.pause)
+	e.pause = 0
+	return len(piece), nil
 }
 
 func (c *caller) close() {
