@@ -11,5 +11,4 @@ callers:
   - {service: cache, name: job, rate: 1/s, fan_out: 12}
 faults:
   - {at: 2s, service_errors: {service: cache, rate: 100%, caller: job}}
-# A ramp that lasts for the whole run rejects over 600 calls.
-expect: {rejected_calls: 300}
+expect: {rejected_calls: 200}

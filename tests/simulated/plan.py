@@ -29,7 +29,18 @@ SWEEPS = {
 }
 
 # The first seed of these runs twice, and must give the same result.
-REPEATED = {*SWEEPS, "systems", "replicas", "pods", "outage", "gossip-dead", "rolling-restart", "flapping", "checks", "repeat-stalls"}
+REPEATED = {
+    *SWEEPS,
+    "systems",
+    "replicas",
+    "pods",
+    "outage",
+    "gossip-dead",
+    "rolling-restart",
+    "flapping",
+    "checks",
+    "repeat-stalls",
+}
 
 # A run's cost grows with the square of its hosts, so the largest scenarios are scaled down.
 HOSTS = {"checks": 20, "slow-callers": 30, "cut-link": 12, "global-outage": 18, "regional-outage": 18}
