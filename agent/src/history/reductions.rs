@@ -195,10 +195,10 @@ mod tests {
         for second in 0..350 {
             let now = MonoTime::from_millis(second * 1_000);
             siblings.offer(now, 3);
-            siblings.record(now, "a", ANSWER, 10);
             if second < 100 {
                 siblings.record(now, if second < 5 { "b" } else { "c" }, Observation::Failed { was_overdue: false }, 5);
             }
+            siblings.record(now, "a", ANSWER, 10);
             siblings.review(now);
             reductions.update(now, &service, &siblings);
             reductions.end(now);

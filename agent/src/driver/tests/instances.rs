@@ -148,7 +148,9 @@ fn no_instance_is_out_in_shadow_mode_or_while_its_service_is_open() {
     let (mut stand, client) = with_instance_out("enforce: 0%");
     assert!(marks(&mut stand, &client).is_empty());
     let (mut stand, client) = with_instance_out("");
+    stand.chosen(&client, "b", "failure", 1);
     stand.chosen(&client, "a", "failure", 30);
+    assert_eq!(stand.driver.engine.services().view(S).unwrap().state(), StateKind::Open);
     assert!(marks(&mut stand, &client).is_empty());
 }
 

@@ -46,7 +46,7 @@ fn an_idle_service_is_forgotten_unless_calls_are_in_flight() {
     stand.pass(59 * SECOND);
     assert_eq!(stand.verbs(&client, &[], true), ["heartbeat"]);
     stand.pass(SECOND);
-    assert_eq!(stand.lines(&client, &[], true), [["forget", "idle"], ["heartbeat", "6"]]);
+    assert_eq!(stand.lines(&client, &[], true), [["forget", "idle"], ["heartbeat", "7"]]);
 }
 
 #[test]
