@@ -40,7 +40,7 @@ fn an_invalid_route_has_one_error_that_says_what_to_write() {
         ("instances: [a, a]", "", "'a' is listed twice"),
         ("instances: [a, b/c]", "", "expected a name without '/'"),
         ("instances: {a: {speed: 0%}, b: {}}", "", "expected a percentage from 10% to 1000%"),
-        ("instances: {a: {size: 2}, b: {}}", "", "expected speed or distance"),
+        ("instances: {a: {size: 2}, b: {}}", "", "expected speed, distance, listed_from or listed_until"),
         ("", "choose: on", "expected instances of 'main' to choose from"),
         ("instances: 2", "choose: best", "expected on, in_order or off"),
         ("instances: 2", "repeatable: on", "expected choose: on or in_order"),
