@@ -2,6 +2,15 @@
 
 The import is enough if that file has its own `post_fork`. To follow `TTIN` and `TTOU`, its own `nworkers_changed` must
 call this one.
+
+The master keeps the version that it started with, also when a reload runs its configuration again. If another version has
+been installed since, a new worker forgets the inherited one before any hook runs. It keeps all of that one instead if the
+program uses the library in the master, as with `--preload`, because the objects of two versions cannot be mixed.
+
+**Invariant:** a master and its workers can be of any two versions, so they share only this contract, which never changes:
+
+- The worker imports `breakerd.gunicorn` after the fork and before `Worker.init_process`. That import is all the setup it gets.
+- `worker.breakerd_processes()` returns the current number of workers.
 """
 
 from __future__ import annotations
@@ -11,8 +20,11 @@ import importlib
 import mmap
 import os
 import sys
+from collections.abc import Callable
 from typing import Any
 
+from .base import versions
+from .client import _clients
 from .pool import origins, servers
 
 __all__ = ["nworkers_changed", "post_fork"]
@@ -20,7 +32,7 @@ __all__ = ["nworkers_changed", "post_fork"]
 
 def post_fork(server: Any, worker: Any) -> None:
     """Describes the pool to a new worker, unless that is an event loop."""
-    _describe(worker, server.pid, server.num_workers)
+    _describe(worker, server.pid, _counter(server.num_workers))
 
 
 def nworkers_changed(_server: object, new_value: int, _old_value: int | None) -> None:
@@ -28,14 +40,16 @@ def nworkers_changed(_server: object, new_value: int, _old_value: int | None) ->
     _processes[0] = new_value
 
 
-def _describe(worker: Any, master: int, processes: int) -> None:
+def _counter(at_fork: int) -> Callable[[], int]:
+    return lambda: _processes[0] or at_fork
+
+
+def _describe(worker: Any, master: int, processes: Callable[[], int]) -> None:
     is_threaded = servers.is_instance(worker, "gunicorn.workers.gthread", "ThreadWorker")
     if is_threaded or servers.is_instance(worker, "gunicorn.workers.sync", "SyncWorker"):
         pid, threads = os.getpid(), worker.cfg.threads if is_threaded else 1
         kind = servers.REQUESTS_BY_PROCESS if is_threaded else servers.REQUESTS
-        servers.register(
-            lambda: servers.Server(master, _processes[0] or processes, threads, kind) if os.getpid() == pid else None
-        )
+        servers.register(lambda: servers.Server(master, processes(), threads, kind) if os.getpid() == pid else None)
 
 
 def _track_requests(config: Any) -> None:
@@ -55,22 +69,78 @@ def _track_requests(config: Any) -> None:
     config.set("post_request", post_request)
 
 
-def _extend(worker_class: Any) -> None:
+def _extend_worker(worker_class: Any) -> None:
     """Every worker calls `init_process`, whichever hooks the configuration defines."""
-    original = worker_class.init_process
+    original, this_module = worker_class.init_process, sys.modules[__name__]
 
     @functools.wraps(original)
     def init_process(worker: Any) -> None:
-        if servers.current() is None:
-            _describe(worker, worker.ppid, worker.cfg.workers)
-        if servers.current() is not None:
-            _track_requests(worker.cfg)
+        # A worker also inherits the wrapper of a version that it has forgotten.
+        if sys.modules.get(__name__) is this_module:
+            if servers.current() is None:
+                _describe(worker, worker.ppid, getattr(worker, "breakerd_processes", _counter(worker.cfg.workers)))
+            if servers.current() is not None:
+                _track_requests(worker.cfg)
         original(worker)
 
     worker_class.init_process = init_process
     origins.track()
 
 
+def _extend_master(arbiter_class: Any, version: versions.PinnedVersion) -> None:
+    """Acts before the configuration's `post_fork`, which may import the application."""
+    original = arbiter_class.spawn_worker
+
+    @functools.wraps(original)
+    def spawn_worker(server: Any) -> Any:
+        configured = server.cfg.post_fork
+
+        def after_fork(server: Any, worker: Any) -> None:
+            worker.breakerd_processes = _counter(worker.cfg.workers)
+            if version.is_outdated():
+                _upgrade(worker, version)
+            configured(server, worker)
+
+        server.cfg.set("post_fork", after_fork)
+        try:
+            return original(server)
+        finally:
+            server.cfg.set("post_fork", configured)
+
+    arbiter_class.spawn_worker = spawn_worker
+
+
+def _upgrade(worker: Any, version: versions.PinnedVersion) -> None:
+    """Moves a new worker to the installed version, or logs why it cannot."""
+    location = str(worker.cfg.config)
+    configuration = location.removeprefix("python:") if location.startswith("python:") else "__config__"
+    if user := _user_in_master(worker, configuration):
+        worker.log.warning("breakerd keeps its previous version until gunicorn restarts, because the master has %s", user)
+        return
+    package = sys.modules["breakerd"]
+    try:
+        version.replace(__name__)
+    except Exception as error:
+        # An installation may be in progress, and a worker that fails to boot would end the server.
+        worker.log.warning("breakerd keeps its previous version in this worker, because the installed one raises %r", error)
+        return
+    variables = getattr(sys.modules.get(configuration), "__dict__", {})
+    if variables.get("breakerd") is package:
+        variables["breakerd"] = sys.modules["breakerd"]
+
+
+def _user_in_master(worker: Any, configuration: str) -> str | None:
+    """Names a part of the program that holds the inherited library, other than by importing these hooks."""
+    if worker.app.callable is not None:
+        return "preloaded the application"
+    for module, variable, origin in versions.references():
+        # `import breakerd.gunicorn` binds the package.
+        if origin != __name__ and (module, variable) != (configuration, "breakerd"):
+            return f"imported it for {module}.{variable}"
+    return "created a client" if _clients else None
+
+
 _processes = memoryview(mmap.mmap(-1, 8)).cast("Q")  # The master shares this memory with its workers.
 if "gunicorn.arbiter" in sys.modules:
-    _extend(importlib.import_module("gunicorn.workers.base").Worker)
+    _extend_worker(importlib.import_module("gunicorn.workers.base").Worker)
+    _extend_master(sys.modules["gunicorn.arbiter"].Arbiter, versions.PinnedVersion())
