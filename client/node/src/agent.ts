@@ -9,6 +9,7 @@ import { setImmediate } from "./base/timers";
 import { waitForPermit } from "./call/limit";
 import { announceRejection } from "./call/permit";
 import type { Client } from "./client";
+import { isQueued } from "./http/agent-queue";
 import { Exchange } from "./http/exchange";
 import { Redirect } from "./http/redirect";
 import { serviceNamer, urlOfRequest } from "./http/target";
@@ -65,13 +66,14 @@ export function guardAgent<A extends Agent>(client: Client, agent: A, options: A
     const service = client.service(nameOf(url));
     const continued = Redirect.follow(client.agent, service.name, url);
     const permit = continued ?? service.permit(waitMs);
-    const exchange = new Exchange(request, agent, permit, new Redirect(client.agent, service.name, url));
+    const exchange = new Exchange(request, permit, new Redirect(client.agent, service.name, url));
     const send = (): void => {
       // Without a protocol, some agents look for `https.request` on the stack, which a wait for the permit has left.
       target.protocol ??= request.protocol;
       exchange.begin();
       if (sockets) sockets.route(request, target, permit, service.name, url, add);
       else add(request, target);
+      exchange.wasQueued = isQueued(request, target, agent);
     };
     const fail = (error: unknown): void => {
       permit.report(CALLERS_ACT);

@@ -3,11 +3,10 @@
 // A response has no event for its arrival in full, and a reader may never come. So this watches the socket's data.
 
 import { errorMonitor, type EventEmitter } from "node:events";
-import type { Agent, ClientRequest, IncomingMessage } from "node:http";
+import type { ClientRequest, IncomingMessage } from "node:http";
 import type { Socket } from "node:net";
 import { performance } from "node:perf_hooks";
 
-import { property } from "../base/shape";
 import { clearTimeout, setTimeout } from "../base/timers";
 import type { Permit } from "../call/permit";
 import type { Ending, StreamWatch } from "../call/stream-watch";
@@ -19,16 +18,16 @@ import { Flow } from "./flow";
 import { Idleness } from "./idleness";
 import type { Redirect } from "./redirect";
 import { beforeResponse } from "./responses";
+import { unwatchSocketless, watchSocketless } from "./socketless";
 import { observeReads } from "./stream-reads";
 
-/**
- * No event shows that an upload has begun to wait for the service, or that a request without a socket was destroyed. So
- * both are checked at this interval, which is well below the time of a stall.
- */
+/** No event shows that an upload has begun to wait for the service. This interval is well below the time of a stall. */
 const CHECK_MS = 50;
 const TRUNCATED: Outcome = { result: "failure", kind: "connection_closed" };
 
 export class Exchange {
+  /** Whether the agent has put the request in its queue. */
+  wasQueued = false;
   private readonly flow: Flow;
   private socket: Socket | undefined;
   private idleness: Idleness | undefined;
@@ -41,12 +40,10 @@ export class Exchange {
   /** Whether the socket's own timeout has passed since its latest data. */
   private isSilent = false;
   private hasBegun = false;
-  private wasQueued = false;
   private hasEnded = false;
 
   constructor(
     private readonly request: ClientRequest,
-    private readonly pool: Agent,
     private readonly permit: Permit,
     private readonly redirect: Redirect,
   ) {
@@ -55,7 +52,7 @@ export class Exchange {
 
   /** Is aborted when the caller destroys the request. It is costly, so only a call that waits has one. */
   get signal(): AbortSignal {
-    if (!this.waiting) this.checkLater(this.checkDestroyed);
+    if (!this.waiting) watchSocketless(this.request, this.onDestroyed.bind(this));
     return (this.waiting ??= new AbortController()).signal;
   }
 
@@ -69,27 +66,21 @@ export class Exchange {
     this.waitFor("service");
     // This runs just before Node hands over a socket that it has at once.
     process.nextTick(() => {
-      this.wasQueued = isQueued(request, this.pool);
       if (!this.socket) this.permit.setQueued(this.wasQueued);
-      this.checkDestroyed();
+      if (request.destroyed) this.onDestroyed();
+      else if (!request.reusedSocket && !this.socket && !this.hasEnded)
+        watchSocketless(request, this.onDestroyed.bind(this));
     });
   }
 
-  private checkLater(check: () => void): void {
-    clearTimeout(this.checkTimer);
-    this.checkTimer = setTimeout(check, CHECK_MS).unref();
+  private onDestroyed(): void {
+    this.waiting?.abort();
+    this.cancel(undefined);
   }
-
-  private readonly checkDestroyed = (): void => {
-    if (this.request.destroyed) {
-      this.waiting?.abort();
-      this.cancel(undefined);
-    } else if (!this.hasEnded) this.checkLater(this.checkDestroyed);
-  };
 
   private onSocket(socket: Socket): void {
     const { request } = this;
-    clearTimeout(this.checkTimer);
+    unwatchSocketless(request);
     this.socket = socket.prependListener("timeout", this.onSilence);
     (socket as EventEmitter).on(errorMonitor, this.onSocketError);
     this.idleness = Idleness.of(socket).beginRequest();
@@ -112,7 +103,7 @@ export class Exchange {
     if (this.response || this.hasEnded) return;
     const awaitsService = request.writableEnded || request.writableLength > 0 || this.socket?.connecting === true;
     if (awaitsService !== flow.awaitsService) flow.waitFor(awaitsService ? "service" : "caller");
-    if (!request.writableEnded) this.checkLater(this.checkUpload.bind(this));
+    if (!request.writableEnded) this.checkTimer = setTimeout(this.checkUpload.bind(this), CHECK_MS).unref();
   }
 
   private onUpgrade({ statusCode = 0, headers }: IncomingMessage): void {
@@ -231,6 +222,7 @@ export class Exchange {
 
   private release(): void {
     this.hasEnded = true;
+    unwatchSocketless(this.request);
     clearTimeout(this.timer);
     clearTimeout(this.checkTimer);
     this.socket?.off("timeout", this.onSilence).off(errorMonitor, this.onSocketError);
@@ -241,11 +233,4 @@ export class Exchange {
 function endingOf(outcome: Outcome): Ending {
   if (outcome.result === "timeout") return "expired";
   return outcome === SUCCESS ? "complete" : outcome === CALLERS_ACT ? "closed" : "broken";
-}
-
-/** An `http.Agent` has a list of requests for each host. The agents of `tunnel` have one list of their options. */
-function isQueued(request: ClientRequest, pool: Agent): boolean {
-  const queues = property(pool, "requests");
-  if (Array.isArray(queues)) return queues.findLastIndex((options) => property(options, "request") === request) >= 0;
-  return Object.values(queues ?? {}).some((queue) => Array.isArray(queue) && queue.lastIndexOf(request) >= 0);
 }
