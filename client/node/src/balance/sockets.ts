@@ -18,11 +18,9 @@ import { outcomeOfTransfer } from "../outcome/errors";
 import { CONNECT, type Outcome, outcomeOfStatus } from "../outcome/outcome";
 import { beginAt, findTest, orderByWeight, reportAt, takeTest } from "./addresses";
 import { HttpConnection } from "./connection";
-import { evict, freeSocketsOf, withoutFreeSockets } from "./free-sockets";
+import { FreeSockets } from "./free-sockets";
 import { type Upstream, upstreamOf } from "./upstream";
 
-/** Idle connections are reviewed before a request, but rarely enough to cost a large pool nothing. */
-const REVIEW_MS = 100;
 /** Node passes a request's options on to `createConnection`, also for the socket that replaces its own. */
 const ROUTE = Symbol("route");
 
@@ -50,13 +48,14 @@ export class AgentSockets {
   private readonly dialed = new WeakMap<Socket, Dialed>();
   /** The addresses of each origin's latest connection. */
   private readonly offered = new WeakMap<Upstream, readonly string[]>();
-  private reviewedAt = 0;
+  private readonly free: FreeSockets;
   private hasWarned = false;
 
   constructor(
     readonly agent: Agent,
-    private readonly pool: HttpAgent,
+    pool: HttpAgent,
   ) {
+    this.free = new FreeSockets(pool);
     const connector = pool as unknown as { createConnection?: (options: Options, ...rest: unknown[]) => unknown };
     const create = connector.createConnection?.bind(pool);
     if (!create) return;
@@ -76,7 +75,7 @@ export class AgentSockets {
     add: (request: ClientRequest, options: Options) => void,
   ): void {
     const balancer = permit.isInsideChoice ? undefined : this.agent.balancer(service);
-    this.reviewIdle();
+    this.free.review(origin, this.closesIdle);
     request.once("socket", (socket) => {
       const dialed = isForProxy(request) ? undefined : this.dialed.get(socket);
       if (dialed) follow(request, Object.assign(dialed, { balancer }), permit);
@@ -85,7 +84,7 @@ export class AgentSockets {
     const route: Route = { origin, balancer, isCurrent: true };
     if (!isForProxy(request)) options[ROUTE] = route;
     if (balancer?.isAskedToTest && options[ROUTE])
-      withoutFreeSockets(this.pool, this.givesWayToTest.bind(this, balancer, origin), add.bind(null, request, options));
+      this.free.passOver(origin, this.givesWayToTest.bind(this, balancer, origin), add.bind(null, request, options));
     else add(request, options);
     route.isCurrent = false;
   }
@@ -129,6 +128,7 @@ export class AgentSockets {
     const dialed: Dialed = { connection: HttpConnection.of(socket), rule, balancer, address: "", offered: [] };
     dialed.connection.user = { upstream, origin };
     this.dialed.set(socket, dialed);
+    this.free.add(origin, socket, options);
     const failures = new Map<string, Outcome>();
     const onFailure = (address: string, _port: number, _family: number, error?: Error): void => {
       failures.set(nameOf({ address }), error ? outcomeOfTransfer(error, "connect") : CONNECT);
@@ -147,15 +147,10 @@ export class AgentSockets {
     return socket.on("connect", onEnd).on("close", onEnd);
   }
 
-  private reviewIdle(): void {
-    const now = performance.now();
-    if (now - this.reviewedAt < REVIEW_MS) return;
-    this.reviewedAt = now;
-    for (const socket of freeSocketsOf(this.pool)) {
-      const dialed = this.dialed.get(socket);
-      if (dialed && closeIfRetired(dialed)) evict(socket);
-    }
-  }
+  private readonly closesIdle = (socket: Socket): boolean => {
+    const dialed = this.dialed.get(socket);
+    return dialed !== undefined && closeIfRetired(dialed);
+  };
 
   private warnOnce(): void {
     if (this.hasWarned) return;
