@@ -3,12 +3,13 @@
 import { performance } from "node:perf_hooks";
 
 import { outcomeFields } from "../base/protocol";
-import { setTimeout } from "../base/timers";
+import { clearTimeout, setTimeout, TIMER_MAX_MS } from "../base/timers";
 import { CANCELLED, type Outcome, SUCCESS, withStatusKind } from "../outcome/outcome";
 import type { ChoiceChannel, WeightFeed } from "./feed";
 import { nameOf } from "./instance-name";
 import { type Instance, INSTANCES_MAX } from "./instances";
 
+/** The shortest pause between two checks, so that calls share them. */
 const CHECK_MS = 25;
 const WATCHED_MAX = 100_000;
 
@@ -24,6 +25,8 @@ export class InstanceReports {
   private readonly watched = new Set<InstanceCall>();
   private readonly successes = new Map<string, { calls: number; longestMs: number }>();
   private timer: NodeJS.Timeout | undefined;
+  /** The threshold for which the timer is set. Without a timer, it is infinite. */
+  private scheduledSlowMs = Infinity;
 
   constructor(
     private readonly service: string,
@@ -74,9 +77,16 @@ export class InstanceReports {
     this.successes.clear();
   }
 
+  /** Sets the timer for the oldest call, unless it is due in time. New weights can make that call overdue sooner. */
   scheduleCheck(): void {
-    if (!this.timer && this.watched.size > 0 && this.slowMs < Infinity)
-      this.timer = setTimeout(this.check.bind(this), CHECK_MS).unref();
+    const { slowMs } = this;
+    if (slowMs >= this.scheduledSlowMs) return;
+    const [oldest] = this.watched;
+    if (!oldest) return;
+    const leftMs = Math.ceil(oldest.began + slowMs - performance.now());
+    clearTimeout(this.timer);
+    this.timer = setTimeout(this.check.bind(this), Math.min(Math.max(leftMs, CHECK_MS), TIMER_MAX_MS)).unref();
+    this.scheduledSlowMs = slowMs;
   }
 
   private get slowMs(): number {
@@ -90,7 +100,7 @@ export class InstanceReports {
       this.watched.delete(call);
       this.reportOverdue(call);
     }
-    this.timer = undefined;
+    this.scheduledSlowMs = Infinity;
     this.scheduleCheck();
   }
 
