@@ -193,7 +193,7 @@ async function exchange(
     permit.hear();
     upload.end();
     if (property(response, "redirected")) hops.redirect(text(response, "url"));
-    return receive(response, permit, limit);
+    return receive(response, permit, limit, hops);
   } catch (error) {
     if (upload.hasFailed || isMistake(error)) attributeToCaller(error);
     limit.end(hops.attribute(outcomeOfTransfer(error, "connect")));
@@ -202,7 +202,7 @@ async function exchange(
   }
 }
 
-function receive(response: Response, permit: Permit, limit: Limit): Response {
+function receive(response: Response, permit: Permit, limit: Limit, hops: Hops): Response {
   // The response of a mock may lack any of its parts.
   const [status, headers] = [Number(property(response, "status") ?? 200), property(response, "headers")];
   const outcome = outcomeOfStatus(status, headers);
@@ -211,7 +211,9 @@ function receive(response: Response, permit: Permit, limit: Limit): Response {
   else if (isStream(status, header(headers, "content-type"))) return observeStream(response, permit, limit);
   // The body of an error needs only the policy's timeout. A response cannot be copied with a status above 599.
   const isObserved = outcome === SUCCESS || (permit.timeoutMs > 0 && status < 600);
-  const observed = isObserved ? observeDownload(response, permit, limit) : undefined;
+  const isWhole = isObserved && hops.hasReceived(response);
+  if (isWhole) permit.responded();
+  const observed = isObserved && !isWhole ? observeDownload(response, permit, limit) : undefined;
   if (!observed) limit.end(outcome);
   return observed ?? response;
 }

@@ -2,7 +2,6 @@
 
 import { performance } from "node:perf_hooks";
 
-import { untilAborted } from "./base/abort";
 import { discardBody } from "./base/discard";
 import type { Answer, Key } from "./cache/fallback";
 import { InnerCalls } from "./call/inner";
@@ -377,19 +376,16 @@ function isDrill(error: unknown): boolean {
   return rejectionOf(error)?.code === "drill";
 }
 
-async function runLimited<T>(
+function runLimited<T>(
   permit: Permit,
   call: (call: Call) => T | PromiseLike<T>,
   acquiring: Promise<void> | undefined,
   signal: AbortSignal | undefined,
 ): Promise<T> {
-  if (acquiring) await waitForPermit(permit, acquiring, signal);
+  if (acquiring)
+    return waitForPermit(permit, acquiring, signal).then(() => runLimited(permit, call, undefined, signal));
   const limit = new Limit(permit, signal);
-  try {
-    return await untilAborted(permit.run(call, new RunningCall(permit.mayRetry, limit.signal)), limit.signal);
-  } finally {
-    limit.release();
-  }
+  return limit.race(() => permit.run(call, new RunningCall(permit.mayRetry, limit.signal)));
 }
 
 /** Creates a signal only on demand, because that costs more than the rest of a call. */

@@ -25,31 +25,56 @@ export async function waitForPermit(
 
 /** Reports a call as soon as it is cut short. */
 export class Limit {
-  /** The signal for the call. The caller's signal still reaches it after `release`, while a response is being read. */
-  readonly signal: AbortSignal;
+  /**
+   * The signal for the call, unless nothing can cut it short. The caller's signal still reaches it after `release`, while
+   * a response is being read.
+   */
+  readonly signal: AbortSignal | undefined;
   /** Corrects the outcome of an abort by the state of a transfer. */
   interrupted: ((outcome: Outcome) => Outcome) | undefined;
   onEnd: ((outcome: Outcome) => void) | undefined;
-  private readonly own = new AbortController();
+  private readonly own: AbortController | undefined;
+  private onCutShort: ((reason: Error) => void) | undefined;
   private timer: NodeJS.Timeout | undefined;
 
   constructor(
     private readonly permit: Permit,
     readonly caller: AbortSignal | undefined,
   ) {
-    this.signal = permit.signal = caller && !permit.timeoutMs ? caller : this.own.signal;
-    if (caller && permit.timeoutMs) follow(caller, this.own);
+    const own = (this.own = permit.timeoutMs ? new AbortController() : undefined);
+    this.signal = permit.signal = own?.signal ?? caller;
+    if (own && caller) follow(caller, own);
     // The call may pass our signal to any number of requests. With a limit of 0, Node 20's `getMaxListeners` throws.
-    if (this.signal !== caller) setMaxListeners(Number.MAX_SAFE_INTEGER, this.signal);
-    onAbort(this.signal, this.onAbort);
+    if (own) setMaxListeners(Number.MAX_SAFE_INTEGER, own.signal);
+    if (this.signal) onAbort(this.signal, this.onAbort);
     this.startTimer();
+  }
+
+  /** Runs the work, and then releases the limit. Settles like the work, or rejects with the signal's reason. */
+  race<T>(work: () => T | PromiseLike<T>): Promise<T> {
+    return new Promise((resolve, reject) => {
+      const fail = (error: Error): void => {
+        this.release();
+        reject(error);
+      };
+      try {
+        Promise.resolve(work()).then((value) => {
+          this.release();
+          resolve(value);
+        }, fail);
+        this.onCutShort = fail;
+        if (this.signal?.aborted) fail(this.signal.reason as Error);
+      } catch (error) {
+        fail(error as Error);
+      }
+    });
   }
 
   startTimer(): void {
     const { timeoutMs } = this.permit;
     if (!timeoutMs) return;
     this.timer = setTimeout(() => {
-      this.own.abort(new DOMException(`the call exceeded the policy's timeout of ${timeoutMs} ms`, "TimeoutError"));
+      this.own?.abort(new DOMException(`the call exceeded the policy's timeout of ${timeoutMs} ms`, "TimeoutError"));
     }, timeoutMs);
   }
 
@@ -59,7 +84,7 @@ export class Limit {
 
   release(): void {
     this.stopTimer();
-    offAbort(this.signal, this.onAbort);
+    if (this.signal) offAbort(this.signal, this.onAbort);
   }
 
   end(outcome: Outcome): void {
@@ -69,11 +94,13 @@ export class Limit {
   }
 
   private readonly onAbort = (): void => {
-    const ofReason = outcomeOfAbort(this.signal.reason);
+    const reason: unknown = this.signal?.reason;
+    const ofReason = outcomeOfAbort(reason);
     const outcome = this.interrupted?.(ofReason) ?? ofReason;
     // Any other reason may be the failure of a concurrent call, which must still count.
-    const isPlainAbort = ofReason === ABANDONED && this.signal.reason instanceof DOMException;
-    if (outcome === CALLERS_ACT && isPlainAbort) attributeToCaller(this.signal.reason);
+    const isPlainAbort = ofReason === ABANDONED && reason instanceof DOMException;
+    if (outcome === CALLERS_ACT && isPlainAbort) attributeToCaller(reason);
     this.end(outcome);
+    this.onCutShort?.(reason as Error);
   };
 }

@@ -126,7 +126,7 @@ class Download {
   }
 
   private async pull(controller: Controller): Promise<void> {
-    this.limit.signal.throwIfAborted();
+    this.limit.signal?.throwIfAborted();
     this.isAwaited = true;
     if (!this.flow.awaitsService && !this.mayRead) this.flow.waitFor("service");
     // The policy's timeout limits each wait, so that it ends a stalled body but not a long one.

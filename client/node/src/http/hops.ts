@@ -6,9 +6,9 @@
 import { subscribe } from "node:diagnostics_channel";
 import { isIP, type Socket } from "node:net";
 
-import { text } from "../base/shape";
+import { property, text } from "../base/shape";
 import { enclosingPermit, type Permit } from "../call/permit";
-import { type Outcome, OWN_FAULT } from "../outcome/outcome";
+import { header, type Outcome, OWN_FAULT } from "../outcome/outcome";
 import { Idleness } from "./idleness";
 
 export const REDIRECTS = [301, 302, 303, 307, 308];
@@ -16,15 +16,29 @@ export const REDIRECTS = [301, 302, 303, 307, 308];
 /** An origin with queued calls, or with unfinished requests, guarded or not. */
 class BusyOrigin {
   requests = 0;
-  /** The oldest first. */
-  readonly queue = new Set<Hops>();
+  /** By path, the oldest first. */
+  private readonly queues = new Map<unknown, Set<Hops>>();
 
   constructor(readonly name: string) {
     origins.set(name, this);
   }
 
+  enqueue(path: string, hops: Hops): void {
+    this.queues.set(path, (this.queues.get(path) ?? new Set<Hops>()).add(hops));
+  }
+
+  dequeue(path: string, hops: Hops): void {
+    const queue = this.queues.get(path);
+    if (queue?.delete(hops) && queue.size === 0) this.queues.delete(path);
+    this.forgetIfIdle();
+  }
+
+  oldestFor(path: unknown): Hops | undefined {
+    return this.queues.get(path)?.values().next().value;
+  }
+
   forgetIfIdle(): void {
-    if (this.requests === 0 && this.queue.size === 0) origins.delete(this.name);
+    if (this.requests === 0 && this.queues.size === 0) origins.delete(this.name);
   }
 }
 
@@ -32,11 +46,14 @@ interface Request {
   readonly origin: BusyOrigin;
   readonly hops: Hops | undefined;
   connection: Idleness | undefined;
+  /** The number of its response among those of the process, or zero. */
+  response: number;
 }
 
 const byPermit = new WeakMap<Permit, Hops>();
 const requests = new WeakMap<object, Request>();
 const origins = new Map<string, BusyOrigin>();
+let responses = 0;
 let isSubscribed = false;
 
 export class Hops {
@@ -45,6 +62,10 @@ export class Hops {
   /** That of the current request. */
   connection: Idleness | undefined;
   private queuedAt: BusyOrigin | undefined;
+  private queuedPath = "";
+  private openRequests = 0;
+  /** The number of its latest response that has arrived in full. */
+  private wholeResponse: number | undefined;
 
   constructor(
     private readonly permit: Permit,
@@ -54,7 +75,7 @@ export class Hops {
     if (!isSubscribed) subscribeToUndici();
     byPermit.set(permit, this);
     this.queuedAt = origins.get(url.origin);
-    this.queuedAt?.queue.add(this);
+    this.queuedAt?.enqueue((this.queuedPath = url.pathname + url.search), this);
     permit.setQueued(this.isQueued);
   }
 
@@ -66,13 +87,28 @@ export class Hops {
     this.leaveQueue();
     this.isConnecting = true;
     this.connection = undefined;
+    this.openRequests++;
+  }
+
+  endRequest(wholeResponse: number | undefined): void {
+    this.openRequests--;
+    this.wholeResponse = wholeResponse;
+  }
+
+  /**
+   * Whether the response that fetch has just returned can no longer fail, because it has arrived in full and needs no
+   * decoding. A later response of the process could be the true one, since a queued request may have lost its owner.
+   */
+  hasReceived(response: Response): boolean {
+    if (this.openRequests > 0 || this.wholeResponse !== responses) return false;
+    // A wrapper of fetch may have made a response with another body.
+    return property(response, "type") === "basic" && !header(response.headers, "content-encoding");
   }
 
   /** A mock or a cache answers without a request. */
   leaveQueue(): void {
     if (!this.queuedAt) return;
-    this.queuedAt.queue.delete(this);
-    this.queuedAt.forgetIfIdle();
+    this.queuedAt.dequeue(this.queuedPath, this);
     this.queuedAt = undefined;
     this.permit.setQueued(false);
   }
@@ -105,8 +141,8 @@ function subscribeToUndici(): void {
   subscribe("undici:request:create", onCreate);
   subscribe("undici:client:sendHeaders", onSend);
   subscribe("undici:request:headers", onResponse);
-  subscribe("undici:request:trailers", onEnd);
-  subscribe("undici:request:error", onEnd);
+  subscribe("undici:request:trailers", onEnd.bind(null, "complete"));
+  subscribe("undici:request:error", onEnd.bind(null, "failed"));
 }
 
 function onCreate(message: unknown): void {
@@ -117,18 +153,16 @@ function onCreate(message: unknown): void {
   const origin = origins.get(name) ?? new BusyOrigin(name);
   origin.requests++;
   const hops = ownerOf(origin, request.path);
-  requests.set(request, { origin, hops, connection: undefined });
+  requests.set(request, { origin, hops, connection: undefined, response: 0 });
   hops?.beginRequest();
 }
 
-function ownerOf({ name, queue }: BusyOrigin, path: unknown): Hops | undefined {
+function ownerOf(origin: BusyOrigin, path: unknown): Hops | undefined {
   const permit = enclosingPermit();
   const running = permit ? byPermit.get(permit) : undefined;
   // The application's `fetch` may make other requests, as for a token.
-  const own = running?.url.origin === name ? running : undefined;
-  if (own?.isQueued) return own;
-  for (const hops of queue) if (hops.url.pathname + hops.url.search === path) return hops;
-  return own;
+  const own = running?.url.origin === origin.name ? running : undefined;
+  return own?.isQueued ? own : (origin.oldestFor(path) ?? own);
 }
 
 function onSend(message: unknown): void {
@@ -143,20 +177,24 @@ function onSend(message: unknown): void {
 
 function onResponse(message: unknown): void {
   const { response } = message as Message;
-  const { hops, connection } = requests.get((message as Message).request) ?? {};
-  connection?.beginResponse();
+  const request = requests.get((message as Message).request);
+  responses++;
+  if (!request) return;
+  request.response = responses;
+  request.connection?.beginResponse();
   if (!response || !REDIRECTS.includes(response.statusCode) || !Array.isArray(response.headers)) return;
   const fields = response.headers.map(String);
   const at = fields.findIndex((field, index) => index % 2 === 0 && field.toLowerCase() === "location");
-  if (at >= 0) hops?.redirect(fields[at + 1] ?? "");
+  if (at >= 0) request.hops?.redirect(fields[at + 1] ?? "");
 }
 
-function onEnd(message: unknown): void {
+function onEnd(ending: "complete" | "failed", message: unknown): void {
   const key = (message as Message).request;
   const request = requests.get(key);
   if (!request) return;
   requests.delete(key);
   request.connection?.endRequest();
+  request.hops?.endRequest(ending === "complete" ? request.response : undefined);
   request.origin.requests--;
   request.origin.forgetIfIdle();
 }

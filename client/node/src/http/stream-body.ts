@@ -35,8 +35,8 @@ function relay(source: ReadableStream<Uint8Array>, watch: StreamWatch, limit: Li
   const start = (controller: Controller): void => {
     unreachable.register(controller, watch, watch);
     reader.closed.catch((error: unknown) => {
-      const outcome = limit.signal.aborted ? outcomeOfAbort(limit.signal.reason) : outcomeOfError(error);
-      if (!limit.signal.aborted && isBreak(outcome)) {
+      const outcome = limit.signal?.aborted ? outcomeOfAbort(limit.signal.reason) : outcomeOfError(error);
+      if (!limit.signal?.aborted && isBreak(outcome)) {
         limit.onEnd?.(outcome);
         end("broken");
       } else end(outcome.result === "timeout" ? "expired" : "closed");
