@@ -75,7 +75,7 @@ T = TypeVar("T")
 
 @dataclass
 class Counters:
-    """A client's counters. Calls decided by the page appear a few milliseconds late."""
+    """A client's counters. Calls decided by the page appear up to 100 ms late."""
 
     granted: int = 0  # Calls let through, by the agent or its page.
     rejected: int = 0  # Calls rejected by the agent, its page, a local breaker or the reserve of a pool.
@@ -124,7 +124,7 @@ class Client:
     running while a guard inside it waits.
 
     Failures are reported at once, and successes by a background thread. So a process that is killed or calls `os._exit`
-    loses the successes of its last few milliseconds, but no failures.
+    loses the successes of up to 100 ms, but no failures.
 
     Create one client for the process. One that nothing refers to, not even a service or an open call, sends its reports and
     disconnects.
@@ -520,15 +520,15 @@ class Client:
                 target=service,
             )
         if tally := service.placed:
-            tally.refused.append(None)
+            tally.count_refusal()
         self._count(rejected=tally is None)
         raise Rejected(
             path, "closed", "calls are overdue, and this one cannot wait for them", "own", None, code="calls_overdue"
         )
 
-    def _wake_reporter(self) -> None:
+    def _wake_reporter(self, *, is_urgent: bool = True) -> None:
         if session := self._session:
-            session.wake()
+            session.wake() if is_urgent else session.wake_soon()
 
     def _warn_once(self, message: str, *args: object) -> None:
         if self._warnings.setdefault(message, claim := object()) is claim:
@@ -618,7 +618,7 @@ class Client:
         if slot and word and (purpose_of(slot.words, word) not in (None, TRACKING) or not word & SHARE):
             if counts_rejection:
                 if tally := service.placed:
-                    tally.refused.append(None)
+                    tally.count_refusal()
                 self._count(late=1, rejected=tally is None)
             raise service.unconfirmed_rejection(word)
         if self._local and isinstance(trouble, OSError) and not word:

@@ -209,6 +209,8 @@ class Service:
                 worker.join_later(request)
         permit._began = monotonic_ns()
         turn.begun.append(None)
+        if turn.tally.is_quiet:
+            turn.tally.stir()
         return permit
 
     def acquire_async(self) -> AbstractAsyncContextManager[Permit, None]:
@@ -501,7 +503,11 @@ class Service:
         if permit._is_tracked or isinstance(permit, PagePermit):
             return permit
         tally = self.placed or self._client.resume(self)
-        return tally.turn(word).moment if tally and (word := tally.slot.live_word()) else permit
+        if not (tally and (word := tally.slot.live_word())):
+            return permit
+        moment = tally.turn(word).moment
+        tally.stir()
+        return moment
 
     def note_inner_guard(self) -> None:
         """Notes that a guard has run inside a permit that is held without `with`."""
@@ -557,6 +563,8 @@ class Service:
                 worker.join_later(request)
         permit._began = began = monotonic_ns()
         turn.begun.append(None)
+        if turn.tally.is_quiet:
+            turn.tally.stir()
         set_enclosing(permit)
         try:
             answer = function(*args, **kwargs) if kwargs else function(*args)
@@ -566,8 +574,8 @@ class Service:
         if turn.is_attentive or type(answer) not in COMPLETE or permit._scope is not None:
             permit._leave()
             return followed(answer, permit)
-        permit._moment = permit._worker = None
         now = monotonic_ns()
+        permit._moment = permit._worker = None
         turn.ended.append(now - began)
         if permit._request is not None:
             permit._request.answered(self.path)
@@ -660,10 +668,7 @@ class Service:
             worker: Worker | None = self._idle.pop()
         except IndexError:
             worker = spare_worker(self._client, self)
-        if worker is None:
-            return None
-        turn.begun.append(None)
-        return turn.permit(turn.moment, monotonic_ns(), worker)
+        return None if worker is None else turn.begin(worker)
 
     def _acquire_nested_at_once(self) -> Permit | None:
         permit = self._acquire_at_once()
@@ -722,7 +727,7 @@ class Service:
             return self._ask(PICK_AGENT)
         is_in_share = share == ALL_PPM or (share > 0 and tally.draws(share))
         if not is_in_share and (share or not (self._has_ended_probe or self._claim_retry(tally, word))):
-            tally.refused.append(None)
+            tally.count_refusal()
             raise self._refusal(tally, word)
         if word & PERMIT or is_counted or not is_in_share:
             return self._ask_in_turn(tally, word, PICK_CLIENT if is_in_share else PICK_AGENT)
@@ -736,8 +741,7 @@ class Service:
             # The connection may have ended meanwhile, and nothing watches its page any more.
             if tally.has_left:
                 self._turn = NO_TURN
-        turn.begun.append(None)
-        return turn.permit(turn.moment, monotonic_ns())
+        return turn.begin()
 
     def _claim_retry(self, tally: Tally, word: int) -> bool:
         """Returns whether this is the first call after the retry time. The agent updates the page slightly later."""
@@ -754,7 +758,7 @@ class Service:
             return self._ask(pick)
         turn = self._probe_turn
         if not turn.acquire(blocking=False):
-            tally.refused.append(None)
+            tally.count_refusal()
             raise self._known_refusal(word, None) or self._refusal_by_state(word, None)
         try:
             return self._ask(pick)

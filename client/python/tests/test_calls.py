@@ -10,7 +10,7 @@ from unittest import mock
 
 import breakerd
 from breakerd.call import page
-from breakerd.link import session
+from breakerd.link import session, tallies
 
 from .stage import Stage, wait_for
 
@@ -157,7 +157,7 @@ class Calls(Stage):
     def test_an_older_agent_is_told_what_it_can_understand(self) -> None:
         agent = self.agent()
         hello = struct.pack("<4sHH", b"BRKD", 6, 6)
-        with mock.patch.object(session, "HELLO", hello), mock.patch.object(session, "WAITING_MIN", 0):
+        with mock.patch.object(session, "HELLO", hello), mock.patch.object(tallies, "WAITING_MIN", 0):
             client = self.client(agent)
             service = client.service("payments")
             by_agent = service.acquire()

@@ -11,7 +11,7 @@ from unittest import mock
 
 import breakerd
 from breakerd.call import page
-from breakerd.link import session
+from breakerd.link import reporter
 
 from .stage import ROOT, Stage, wait_for
 
@@ -90,11 +90,11 @@ class Quiet(Stage):
         waits: list[float | None] = []
 
         class Recording(queue.SimpleQueue):  # type: ignore[type-arg]
-            def get(self, block: bool = True, timeout: float | None = None) -> None:
+            def get(self, block: bool = True, timeout: float | None = None) -> float:
                 waits.append(timeout)
-                super().get(block, timeout)
+                return super().get(block, timeout)
 
-        with mock.patch.object(session.queue, "SimpleQueue", Recording), mock.patch.object(page, "IDLE_MAX", 0.02):
+        with mock.patch.object(reporter.queue, "SimpleQueue", Recording), mock.patch.object(page, "IDLE_MAX", 0.02):
             agent = self.agent()
             client = self.client(agent)
             service = client.service("payments")

@@ -20,7 +20,7 @@ class Choices(Stage):
         self.pay, self.fake._report_test = self.fake.service("pay"), mock.Mock()
 
     def receive(self, *names):
-        feed = weights.WeightFeed()
+        feed = weights.WeightFeed(mock.Mock())
         feed.subscribe("pay", len(ALL))
         entries = b"".join(wire.pack("tnnn", name, 1_000_000, False, False) for name in names)
         feed.receive(wire.WEIGHTS_MARKER + wire.pack("tnnnn", "pay", False, 0, 0, len(names)) + entries + b"\0")

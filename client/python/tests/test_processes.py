@@ -76,13 +76,13 @@ class Processes(Stage):
         program = (
             "import sys, time, breakerd\n"
             "from breakerd.call import page\n"
-            "from breakerd.link import session\n"
-            "page.MOMENT, session.WAITING_MIN = 10**7, 6 * 10**8\n"
+            "from breakerd.link import tallies\n"
+            "page.MOMENT, tallies.WAITING_MIN = 10**7, 6 * 10**8\n"
             "client = breakerd.Client(sys.argv[1], 5)\n"
             "service = client.service('payments')\n"
             "while service.placed is None: service.acquire().success()\n"
             "hanging = [service.acquire() for _ in range(10)]\n"
-            "while not client._session._waiting or client._session._owed: time.sleep(0.001)\n"
+            "while not client._session._tallies._waiting or client._session._owed: time.sleep(0.001)\n"
             "print('told', flush=True)\n"
             "sys.stdin.read()"
         )

@@ -16,19 +16,23 @@ class AgentFullError(ConnectionError):
 
 def pack(form: str, *values: Any) -> bytes:
     """Encodes fields as bincode: `n` is an integer, bool or variant index, `t` a string; capitals may be None."""
-    return b"".join(_pack_one(kind, value) for kind, value in zip(form, values, strict=True))
-
-
-def _pack_one(kind: str, value: Any) -> bytes:
-    if kind.isupper():
-        return b"\0" if value is None else b"\1" + _pack_one(kind.lower(), value)
-    if kind == "t":
-        text = value.encode()
-        return _pack_one("n", len(text)) + bytes(text)
-    if value < 251:
-        return bytes((value,))
-    tag, width = next((tag, width) for tag, width in WIDTHS.items() if value < 256**width)
-    return bytes((tag,)) + int(value).to_bytes(width, "little")
+    packed = bytearray()
+    for kind, value in zip(form, values, strict=True):
+        if kind.isupper():
+            packed.append(value is not None)
+            if value is None:
+                continue
+        text = value.encode() if kind in "tT" else None
+        number = value if text is None else len(text)
+        if number < 251:
+            packed.append(number)
+        else:
+            tag = 251 if number < 1 << 16 else 252 if number < 1 << 32 else 253
+            packed.append(tag)
+            packed += int(number).to_bytes(WIDTHS[tag], "little")
+        if text:
+            packed += text
+    return bytes(packed)
 
 
 def decode(body: bytes) -> tuple[int, Answer]:

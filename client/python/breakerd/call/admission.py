@@ -41,7 +41,7 @@ class Owner(Protocol):
     _accounts: Accounts
     _instances: dict[str, Instances]
 
-    def _wake_reporter(self) -> None: ...
+    def _wake_reporter(self, *, is_urgent: bool = True) -> None: ...
     def _without_wait(self, path: str, *, is_allowed: bool) -> Permit: ...
     def _own_rejection(self, path: str, code: str, reason: str, *, is_counted: bool) -> Rejected: ...
 
@@ -284,4 +284,4 @@ def _note_ended(client: Owner, request: int) -> None:
 def report_use(client: Owner, account: Account, *, is_urgent: bool = False) -> None:
     """Has an account reported."""
     if client._accounts.note_use(account, is_urgent=is_urgent):
-        client._wake_reporter()
+        client._wake_reporter(is_urgent=is_urgent)

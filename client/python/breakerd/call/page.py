@@ -2,7 +2,8 @@
 
 These calls must be very cheap and safe on any thread. Each reads one word and compares it with the last word that
 allowed all calls (`Turn`), then appends to one list when it begins and to another when it ends. Appending is atomic
-with or without the GIL, so no lock is needed. The reporting thread drains the lists (`Tally`).
+with or without the GIL, so no lock is needed. The reporting thread drains the lists (`Tally`). It skips quiet tallies, so
+a call that has begun must `stir` a tally that `is_quiet`.
 
 Calls in flight are counted by reference count: each refers to the `Moment` it began in. A permit that is dropped
 without a report is therefore released automatically.
@@ -40,7 +41,7 @@ class Connection(Protocol):
     def awaits_answers(self) -> bool: ...
     def ask_why(self, path: str, wait: float, take: Callable[[Answer], None]) -> None: ...
     def tell_at_once(self, *paths: str) -> None: ...
-    def wake(self) -> None: ...
+    def note_calls(self, path: str) -> None: ...
 
 
 class TallyOwner(Target, Protocol):
@@ -119,6 +120,14 @@ class Turn:
         turn.words, turn.index, turn.word = memoryview(bytes(8)).cast("Q"), 0, 1
         return turn
 
+    def begin(self, worker: Worker | None = None) -> PagePermit:
+        """Counts a call, and returns its permit."""
+        permit = self.permit(self.moment, monotonic_ns(), worker)
+        self.begun.append(None)
+        if self.tally.is_quiet:
+            self.tally.stir()
+        return permit
+
     def permit(self, moment: object, began: int, worker: Worker | None = None) -> PagePermit:
         """Returns a permit for a call that has already begun."""
         permit = PagePermit()
@@ -161,10 +170,10 @@ class Turn:
             is_timed = outcome == TIMEOUT or (outcome == FAILURE and (took_us or 0) >= OVERDUE_MIN_US)
             kept_us = round(took_us, 2 - len(str(took_us))) if took_us and is_timed else None
             self.ended.append((outcome, kept_us and min(kept_us, CALL_US_MAX), kind, origin, classes))
+        if tally.is_quiet:
+            tally.stir()
         if outcome not in (SUCCESS, IGNORED, CANCELLED):
             tally.session.tell_at_once(tally.path)
-        elif tally.has_left:
-            tally.session.wake()
 
 
 class PagePermit(Permit):
@@ -208,8 +217,8 @@ class PagePermit(Permit):
         if error is not None or turn.is_attentive or self._scope is not None:
             Permit.__exit__(self, _kind, error, _trace)
         elif (worker := self._worker) is not None:
-            self._moment = self._worker = None
             now = monotonic_ns()
+            self._moment = self._worker = None
             turn.ended.append(now - self._began)
             if self._request is not None:
                 self._request.answered(turn.tally.path)
@@ -243,7 +252,7 @@ class PagePermit(Permit):
         elif self._moment is turn.resting:
             self._moment = turn.moment
             if turn.tally.has_left:
-                turn.tally.stir()
+                turn.tally.keep_polled()
 
     def _set_queued(self, is_queued: bool) -> None:
         turn, moment = self._turn, self._moment
@@ -252,7 +261,7 @@ class PagePermit(Permit):
         elif not is_queued and moment is turn.queued:
             self._moment = turn.moment
             if turn.tally.has_left:
-                turn.tally.stir()
+                turn.tally.keep_polled()
 
     def _wait(self) -> None:
         self._set_resting(False)
@@ -271,13 +280,14 @@ class Tally:
         self.words = slot.words
         self.index = PAGE_HEADER + PLACE_WORDS * place
         self.call_timeout: float | None = timeout_us and timeout_us / 1e6
-        self.refused: list[None] = []
         self.has_left = False
+        self.is_quiet = False  # Whether the reporting thread skips it.
         # A permit that has ended may be kept for long, and must not keep the client alive.
         self.service = weakref.ref(service)
         self.kept: TallyOwner | None = service  # Until all its calls are reported.
         self._turns: list[Turn] = []
-        self._called_at = monotonic()
+        self._refused: list[None] = []
+        self._called_at = self._settled_at = monotonic()
         self._polled_until = 0.0
         self._failures = 0  # Reported in a row.
         self._drawn = 0
@@ -288,6 +298,11 @@ class Tally:
         with self._drawing:
             self._drawn = self._drawn % ALL_PPM + share_ppm
             return self._drawn >= ALL_PPM
+
+    def count_refusal(self) -> None:
+        """Counts a call that was rejected without asking the agent."""
+        self._refused.append(None)
+        self.stir()
 
     def claim_check(self) -> bool:
         """Returns whether this call must ask the agent, because the page may lag behind a run of failures."""
@@ -312,20 +327,48 @@ class Tally:
             turn.is_attentive = True
         if service := self.service():
             service.forget(self)
+        self.stir()
 
     def stir(self) -> None:
+        """Has the reporting thread visit it. Record the news first, because `settle` may run meanwhile."""
+        if self.is_quiet:
+            self.is_quiet = False
+            self.session.note_calls(self.path)
+
+    def keep_polled(self) -> None:
         """Has the calls in flight polled after it has left. A long download must not wake the thread for each piece."""
-        now = monotonic()
-        if now > self._polled_until - IDLE_MAX / 2:
-            self._polled_until = now + IDLE_MAX
-            self.session.wake()
+        self._polled_until = monotonic() + IDLE_MAX
+        self.stir()
 
-    def is_polled(self) -> bool:
-        """Returns whether calls can begin to wait without waking the reporting thread."""
-        return not self.has_left or monotonic() < self._polled_until
+    def settle(self, now: float) -> bool:
+        """Becomes quiet if it needs no visits, and returns whether it has."""
+        # The flag is set first, so a concurrent call either finds it or is found.
+        self.is_quiet, self._settled_at = True, now
+        if needs_visits := self._needs_visits(now):
+            self.is_quiet = False
+        return not needs_visits
 
-    def news(self, now: float) -> tuple[int, int, Iterator[tuple[Call, int]]]:
+    def _needs_visits(self, now: float) -> bool:
+        """A dropped permit wakes nobody, so open calls are polled. After it has left, resting ones are not."""
+        turns = tuple(self._turns)
+        if not self.has_left:
+            return bool(self._refused) or any(turn.is_used() for turn in turns)
+        if self._refused or (turns and now < self._polled_until):
+            return True
+        # The next visit drops an unused turn.
+        return any(turn.under_way() or turn.begun or turn.ended or not turn.is_used() for turn in turns)
+
+    def has_rested(self, now: float) -> bool:
+        """Returns whether it has been quiet for long enough to leave the page."""
+        return now - self._settled_at > IDLE_MAX
+
+    def is_troubled(self) -> bool:
+        """Returns whether the latest call has failed, or the page restricts calls."""
+        return self._failures > 0 or self.words[self.index] & (SHARE | PERMIT) != ALL_PPM
+
+    def news(self, now: float) -> tuple[int, int, list[tuple[Call, int]]]:
         """Returns the granted count, the refused count and the outcomes since the last report."""
+        self.is_quiet = False
         ended: list[Call | int] = []
         late: list[Call | int] = []
         granted, decided = 0, self.words[self.index]
@@ -343,13 +386,15 @@ class Tally:
             if (self.has_left or decided != turn.word) and not turn.is_used():
                 self._turns.remove(turn)
         self._count_failures(ended)
-        rejected = len(taken(self.refused))
+        rejected = len(taken(self._refused))
         if granted or rejected:
             self._called_at = now
         elif now - self._called_at > IDLE_MAX and not self.has_left:
             self.leave()
-        marked = (((*call[:4], LATE), repeat) for call, repeat in self._alike(late))
-        return granted, rejected, itertools.chain(self._alike(ended), marked)
+        outcomes = list(self._alike(ended)) if ended else []
+        if late:
+            outcomes += [((*call[:4], LATE), repeat) for call, repeat in self._alike(late)]
+        return granted, rejected, outcomes
 
     def lost(self) -> int:
         """Discards the unreported outcomes and returns their number."""
@@ -416,7 +461,7 @@ def calls_of(moments: list[Moment]) -> int:
 
 
 def _references(moments: list[Moment]) -> int:
-    return sum([getrefcount(moment) for moment in moments])
+    return sum(map(getrefcount, moments))
 
 
 def holders(reference: Callable[[], object]) -> int:

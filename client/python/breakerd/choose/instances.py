@@ -138,7 +138,7 @@ class InstanceCall:
             self._is_overdue = self._subscription.on_time.pop(self._key, None) is None
         elif not (is_resting or self._is_timed or self._is_overdue or self._has_failed):
             self._is_timed = True
-            self._subscription.on_time[self._key] = (monotonic(), self._instance.name)
+            self._subscription.time_call(self._key, self._instance.name)
 
     def inner_ended(self, call: Call) -> None:
         """Reports each failure of an inner guard, because any other would count towards a trip of the service."""

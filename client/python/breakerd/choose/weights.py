@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections import defaultdict
+import math
+from collections import OrderedDict, defaultdict
 from collections.abc import Callable, Iterator
 from time import monotonic
 from typing import NamedTuple
@@ -43,6 +44,7 @@ class Subscription:
         self.is_awaited = True
         self.renewed_at = monotonic()
         self.on_time: dict[object, tuple[float, str]] = {}  # The start and the instance of calls in flight, oldest first.
+        self._is_watched = False  # Whether the feed will look for its overdue calls.
         self._stated = self._longest = 0
 
     def offer(self, instances: int) -> None:
@@ -52,31 +54,60 @@ class Subscription:
             self._stated, self._longest, self.renewed_at = max(self._longest, instances), 0, monotonic()
             self._feed.offers[self._path] = self._stated
 
+    def time_call(self, key: object, instance: str) -> None:
+        """Notes that a call begins to wait for an instance."""
+        self.on_time[key] = (monotonic(), instance)
+        if not self._is_watched:
+            self._watch()
+            self._feed.wake_within(min(max(self._slow_after(), FIRST_REVIEW_MIN), REVIEW_MAX))
+
     def report(self, instance: str, call: Call | None, *, was_overdue: bool = False) -> None:
         """Queues the end of a call, or with None that it has become overdue."""
-        if len(self._feed.unsent) < UNSENT_MAX:
-            self._feed.unsent.append((self._path, instance, was_overdue, call))
+        unsent = self._feed.unsent
+        if len(unsent) < UNSENT_MAX:
+            unsent.append((self._path, instance, was_overdue, call))
+        if call is not None:
+            self._feed.wake_within(REVIEW_MIN if was_overdue or call[0] in FAILURES else REVIEW_MAX)
 
-    def report_overdue(self, now: float) -> None:
-        """Reports each overdue call once."""
-        weights = self.weights
-        if weights and weights.slow_after:
-            for key, (began, instance) in self.on_time.copy().items():
-                if now - began < weights.slow_after:
-                    break
-                if self.on_time.pop(key, None):
-                    self.report(instance, None)
+    def report_overdue(self, now: float) -> float:
+        """Reports each overdue call once, and returns when to do so again."""
+        # The flag is cleared first, so a concurrent call either finds that or is found.
+        self._is_watched, slow_after = False, self._slow_after()
+        for key, (began, instance) in self.on_time.copy().items():
+            if now - began < slow_after:
+                self._watch()
+                return min(began + slow_after, now + REVIEW_MAX)
+            if self.on_time.pop(key, None):
+                self.report(instance, None)
+        return math.inf
+
+    def _watch(self) -> None:
+        self._is_watched = True
+        self._feed.watched.append(self)
+
+    def _slow_after(self) -> float:
+        return (self.weights and self.weights.slow_after) or math.inf
 
 
 class WeightFeed:
     """The subscriptions of a connection. All methods but `current` need the connection's lock."""
 
-    def __init__(self) -> None:
-        self.subscriptions: dict[str, Subscription] = {}
+    def __init__(self, wake_within: Callable[[float], None]) -> None:
+        self.wake_within = wake_within  # Has `frames` called within some seconds.
+        self.subscriptions: OrderedDict[str, Subscription] = OrderedDict()  # The least recently renewed first.
+        self.watched: list[Subscription] = []  # Those that may have calls in flight.
         self.offers: dict[str, int] = {}
         self.unsent: list[tuple[str, str, bool, Call | None]] = []
         self._arriving: dict[str, Standing] = {}
-        self._reviewed_at = 0.0
+        self._reviewed_at, self._overdue_at = 0.0, math.inf
+        self._still_watched = 0  # After the last search.
+
+    def due_at(self) -> float:
+        """Returns when to look for overdue calls."""
+        if not self.watched:
+            return math.inf
+        pause = FIRST_REVIEW_MIN if len(self.watched) > self._still_watched else REVIEW_MAX
+        return max(min(self._overdue_at, self._reviewed_at + pause), self._reviewed_at + REVIEW_MIN)
 
     def current(self, path: str) -> Subscription | None:
         """Returns a service's subscription, unless the agent may soon end it."""
@@ -108,19 +139,24 @@ class WeightFeed:
                 subscription.is_awaited = False
 
     def frames(self, fields_of: Callable[[Call], tuple[object, ...]]) -> Iterator[bytes]:
-        """Yields what is unsent. Equal answers of an instance are merged, with their longest duration."""
+        """Yields what is unsent. An instance's equal answers of similar durations are merged, and get the longest."""
         self._review()
         while self.offers:
-            yield CHOICE + pack("tnn", *self.offers.popitem(), 0)
-        durations: defaultdict[tuple[str, str, bool, Call | None, int], list[int]] = defaultdict(list)
+            path, instances = self.offers.popitem()
+            if path in self.subscriptions:
+                self.subscriptions.move_to_end(path)
+            yield CHOICE + pack("tnn", path, instances, 0)
+        durations: defaultdict[tuple[str, str, bool, Call | None, int, int], list[int]] = defaultdict(list)
         failures = 0
         for path, instance, was_overdue, call in taken(self.unsent):
             # Nothing is merged across a failure or a lost attempt, because their order matters.
             failures += call is not None and (call[0] in FAILURES or call[0] == CANCELLED)
             untimed = call and (call[0], None, *call[2:])
-            durations[path, instance, was_overdue, untimed, failures].append((call and call[1]) or 0)
+            took = (call and call[1]) or 0
+            step = int(math.log(1 + took / SIMILAR_US, SIMILAR_FACTOR))
+            durations[path, instance, was_overdue, untimed, failures, step].append(took)
         entries: defaultdict[str, list[bytes]] = defaultdict(list)
-        for (path, instance, was_overdue, call, _), took_us in durations.items():
+        for (path, instance, was_overdue, call, _, _), took_us in durations.items():
             end = pack("nNTn", *fields_of((call[0], max(took_us) or None, *call[2:]))) if call else b""
             entries[path].append(pack("tnnn", instance, len(took_us), was_overdue, bool(end)) + end)
         for path, packed in entries.items():
@@ -133,15 +169,17 @@ class WeightFeed:
         if now - self._reviewed_at < REVIEW_MIN:
             return
         self._reviewed_at = now
-        for path, subscription in tuple(self.subscriptions.items()):
-            subscription.report_overdue(now)
-            if now - subscription.renewed_at > PUSHED_FOR:
-                del self.subscriptions[path]
+        due = [each.report_overdue(now) for each in dict.fromkeys(taken(self.watched))]
+        self._overdue_at, self._still_watched = min(due, default=math.inf), len(due) - due.count(math.inf)
+        while self.subscriptions and now - next(iter(self.subscriptions.values())).renewed_at > PUSHED_FOR:
+            self.subscriptions.popitem(last=False)
 
 
 HEALTHY = Standing()
 TEST_SUFFIX, OUT_SUFFIX = "\x1ftest", "\x1fout"  # Of entries that ask for a test of an instance, or mark it as out.
 RENEW_AFTER, VALID_FOR, PUSHED_FOR = 5.0, 50.0, 60.0  # Seconds since a subscription was last renewed.
-REVIEW_MIN, REVIEW_MAX = 0.01, 0.04  # Seconds between searches for overdue calls.
+REVIEW_MIN, REVIEW_MAX = 0.01, 0.1  # Seconds between searches for overdue calls, while there are calls.
+FIRST_REVIEW_MIN = 0.04  # Seconds from a call to the first search. A shorter time would wake the thread for most calls.
+SIMILAR_US, SIMILAR_FACTOR = 4_000, 1.25  # Merged durations differ by at most a millisecond and a quarter of the shorter one.
 BALANCED_MAX = 4_096  # Services with instances.
 UNSENT_MAX, STANDINGS_MAX = 16_384, 200_000

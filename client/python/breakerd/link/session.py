@@ -14,14 +14,14 @@ from __future__ import annotations
 
 import functools
 import itertools
+import math
 import os
-import queue
 import socket
 import struct
 import threading
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress
-from time import monotonic, monotonic_ns
+from time import monotonic
 
 from ..base import forks
 from ..base.names import prefixes
@@ -66,7 +66,6 @@ from ..base.wire import (
     TELL_FALLBACKS,
     TELL_USED,
     TELL_WAITING,
-    UNDER_WAY_MAX,
     VERDICT,
     WAITS_SINCE,
     WEIGHTS_MARKER,
@@ -92,7 +91,7 @@ from ..call.page import (
     taken,
 )
 from ..choose.notes import Notes
-from ..choose.weights import REVIEW_MAX, Subscription, WeightFeed
+from ..choose.weights import Subscription, WeightFeed
 from ..outcome.results import ABANDONED, CANCELLED, TIMEOUT
 from ..permit import UNUSED, Call
 from ..pool import origins
@@ -102,6 +101,8 @@ from ..pool.slots import Ticket, borrowed
 from ..service import Service
 from ..wait.queues import Queues
 from .backlog import Backlog
+from .reporter import INTERVAL_MAX, INTERVAL_MIN, Reporter
+from .tallies import News, Tallies
 
 
 class _Acquire:
@@ -155,24 +156,19 @@ class Session:
         self._resumed: list[tuple[Service, Tally]] = []
         self._line = line
         self._file = os.fstat(line.fileno())
-        self._has_thread = False
+        self._reporter = Reporter()
         self._service_name = service_name
         self._lock = threading.Lock()
         self._page: memoryview | None = None
         self._ahead = 0
         self._beat = (0, 0.0)
-        # By path. A replaced tally stays until its calls have ended.
-        self._tallies: dict[str, list[Tally]] = {}
-        self._under_way: dict[str, int] = {}
-        self._waiting: dict[str, int] = {}
+        self._tallies = Tallies()
         self._reports: list[tuple[int, Call]] = []
         self._slot_notes: list[bytes] = []
         self._reports_by_path: list[tuple[str, Call]] = []
         self._fallbacks: list[tuple[str, int, bool]] = []
         self._second_attempts: list[bytes] = []
-        # `SimpleQueue.put` is the only reentrant way to wake a thread, which finalizers need.
-        self._wake: queue.SimpleQueue[None] = queue.SimpleQueue()
-        self._feed = WeightFeed()
+        self._feed = WeightFeed(self._reporter.wake_within)
         self._notes = Notes()
         self._read_at = 0.0
         self._version = 0
@@ -245,7 +241,7 @@ class Session:
 
     def follow_weights(self, path: str, offered: int, wait: float) -> Subscription | None:
         """Returns a service's subscription, or None if the agent is too old. Only a new one waits for its weights."""
-        if monotonic() - self._read_at > TELLING_MIN:
+        if monotonic() - self._read_at > WEIGHTS_AGE_MAX:
             self.poll()
 
         def is_answered() -> bool:
@@ -258,7 +254,7 @@ class Session:
                 self._tell_choices()
                 # Silence is timed only while an answer is owed.
                 self._send(pack("nn", TELL_USED, 0), lambda _: None)
-                self.wake()
+                self.wake_soon()
 
         if self.is_over or not is_answered():
             try:
@@ -274,7 +270,7 @@ class Session:
     def poll(self) -> None:
         """Reads without waiting. Nothing else reads an idle connection, so the agent may have closed it unnoticed."""
         with suppress(*TROUBLE), self._speaking(0):
-            self._hear(0)
+            self._hear_all()
 
     def slot_in(self, answer: Answer) -> Slot | None:
         """Returns the slot in an answer to `LOCATE`, if there is one."""
@@ -296,7 +292,7 @@ class Session:
         if self.is_over:
             tally.leave()
             return None
-        self.wake()
+        self.wake_soon()
         return tally
 
     def report(self, permit: int, call: Call) -> None:
@@ -308,7 +304,7 @@ class Session:
         else:
             self._reports.append((permit, call))
             # A finalizer may cancel a permit while this thread holds the lock, so cancelling must not wait for it.
-            self.wake() if call[0] == CANCELLED and self._has_thread else self.tell_at_once()
+            self.wake() if call[0] == CANCELLED and self._reporter.is_running else self.tell_at_once()
 
     def hold(self, ticket: Ticket) -> None:
         """Has the agent keep a permit's slot after its report. That report carries the message."""
@@ -319,7 +315,7 @@ class Session:
         """Frees that slot."""
         if self._version >= SLOTS_SINCE and not self.is_over:
             self._slot_notes.append(RELEASE + pack("n", ticket.permit))
-            self.wake() if self._has_thread else self.tell_at_once()
+            self.wake() if self._reporter.is_running else self.tell_at_once()
 
     def report_without_permit(self, path: str, call: Call) -> None:
         """Reports the outcome of a call that neither the page nor the agent keeps track of."""
@@ -331,18 +327,18 @@ class Session:
         """Queues a report of a fallback, or drops it if the queue is full."""
         if self._version > 7 and not self.is_over and len(self._fallbacks) < FALLBACKS_MAX:
             self._fallbacks.append((path, kind, answered))
-            self.wake() if self._has_thread else self.tell_at_once()
+            self.wake_soon() if self._reporter.is_running else self.tell_at_once()
 
     def report_second_attempt(self, path: str, *, is_late: bool, has_saved: bool) -> None:
         """Queues a report of a second attempt, or drops it if the queue is full."""
         if self._version >= REPEATS_SINCE and not self.is_over and len(self._second_attempts) < SECOND_ATTEMPTS_MAX:
             self._second_attempts.append(SECOND_ATTEMPT + pack("tnn", path, is_late, has_saved))
-            self.wake() if self._has_thread else self.tell_at_once()
+            self.wake() if self._reporter.is_running else self.tell_at_once()
 
     def report_lookup(self, path: str, name: str, addresses: Sequence[str]) -> None:
         """Queues a DNS answer, even before the agent has said hello."""
         if self._notes.add_lookup(path, name, addresses):
-            self.wake() if self._has_thread else self.tell_at_once()
+            self.wake_soon() if self._reporter.is_running else self.tell_at_once()
 
     def report_test(self, path: str, instance: str) -> None:
         """Reports that a test begins, before the agent asks another process for it."""
@@ -351,23 +347,37 @@ class Session:
 
     def tell_at_once(self, *paths: str) -> None:
         """Reports these services' outcomes now, or leaves that to the reporting thread if the connection stays busy."""
-        if self._version and self._lock.acquire(timeout=TURN_MAX):
-            try:
-                if not self.is_over:
-                    # The reporting thread may have dropped an idle service while this one waited for the lock.
-                    self._adopt_resumed()
-                    self._tell_news(path for path in paths if path in self._tallies)
-                    self._push()
-            except TROUBLE:
-                self.end()
-            finally:
-                self._lock.release()
-        self.wake()
+        if not (self._version and self._lock.acquire(timeout=TURN_MAX)):
+            self._tallies.hurry()
+            self.wake()
+            return
+        try:
+            if not self.is_over:
+                self._adopt_resumed()
+                self._tell_news(self._tallies.visit_due(*paths))
+                self._push()
+        except TROUBLE:
+            self.end()
+        finally:
+            self._lock.release()
+        if self._out or len(self._owed) > UNREAD_MAX:
+            self.wake()
+        else:
+            # A caller that asks for its permits reads the answers itself.
+            self._reporter.wake_within(INTERVAL_MIN if paths else WATCH_INTERVAL)
+
+    def note_calls(self, path: str) -> None:
+        """Has the reporting thread visit a service that was quiet."""
+        self._tallies.stir(path)
+        self._reporter.wake_soon()
 
     def wake(self) -> None:
-        """Wakes the reporting thread."""
-        if self._has_thread:
-            self._wake.put(None)
+        """Has the reporting thread begin a round now."""
+        self._reporter.wake()
+
+    def wake_soon(self) -> None:
+        """Like `wake`, for news that can wait for the next regular round."""
+        self._reporter.wake_soon()
 
     def flush(self, wait: float) -> bool:
         """Sends pending reports. Returns whether the agent has answered them all within `wait` seconds."""
@@ -378,7 +388,8 @@ class Session:
             if self._tell_queues(is_urgent=True):
                 # They get no reply, so that to an empty report confirms them.
                 self._send(pack("nn", TELL_USED, 0), lambda _: None)
-            self._tell_news(tuple(self._tallies))
+            self._tallies.hurry()
+            self._tell_news(self._tallies.visit_due())
             while self._backlog and not self._version and monotonic() < until:
                 self._hear(until - monotonic())
             while self._version and (self._owed or self._backlog) and monotonic() < until:
@@ -398,14 +409,14 @@ class Session:
         self.is_over = True
         self._line.close()
         self._accounts.orphan_calls()
-        for tally in (*self._all_tallies(), *(tally for _, tally in tuple(self._resumed))):
+        for tally in (*self._tallies.all(), *(tally for _, tally in tuple(self._resumed))):
             tally.leave()
         self.wake()
 
     def outlive_client(self) -> None:
         """Has the reporting thread finish the session. It takes no lock and sends nothing, because a finalizer calls it."""
         self._is_released = True
-        self.wake() if self._has_thread else self.disown()
+        self.wake() if self._reporter.is_running else self.disown()
 
     def disown(self) -> None:
         """Ends a session that a child has inherited. The child may have closed the descriptor, and reused its number."""
@@ -457,16 +468,16 @@ class Session:
 
     def _send_acquires(self) -> None:
         """Queues the waiting requests for permits and, the first time, for their services' slots."""
-        if not self._start_thread():
+        if not self._reporter.start(self):
             self._send_backlog()
         acquires = list(self._acquires)
         if continued := {prefixes(acquire.service.path)[0] for acquire in acquires if self._progress(acquire)}:
             # The agent must know the earlier outcomes of these requests.
             self._adopt_resumed()
-            self._tell_news([path for path in self._tallies if prefixes(path)[0] in continued])
+            self._tell_news(self._tallies.visit(path for path in self._tallies.active() if prefixes(path)[0] in continued))
         elif self._reports or self._slot_notes:
             # Calls that have ended must free their permits first.
-            self._tell_news(())
+            self._tell_news(News())
         # The agent must know the pool of each of these calls.
         self._tell_pools(is_urgent=True)
         self._tell_queues()
@@ -480,7 +491,12 @@ class Session:
             progress = self._progress(acquire)
             request = pack("ntNnn", ACQUIRE, service.path, None, 0, PICK_AGENT if progress else acquire.pick)
             self._send(request, functools.partial(self._answer, acquire), self._prefix(acquire, progress))
-            if acquire.pick == PICK_AGENT and self._has_thread and self._page is not None and service.asked_on is not self:
+            if (
+                acquire.pick == PICK_AGENT
+                and self._reporter.is_running
+                and self._page is not None
+                and service.asked_on is not self
+            ):
                 service.asked_on = self
                 self._locate(service)
 
@@ -507,7 +523,7 @@ class Session:
     def _adopt_resumed(self) -> None:
         """Starts reporting for services that have returned to their slots, and asks whether their limits still hold."""
         for service, tally in tuple(self._resumed):
-            self._tallies.setdefault(service.path, []).append(tally)
+            self._tallies.add(tally)
             del self._resumed[0]
             self._locate(service)
 
@@ -525,7 +541,7 @@ class Session:
     def _push(self) -> None:
         """Writes as much as the socket takes."""
         if self._out:
-            self._line.settimeout(0)
+            self._set_timeout(0)
             # Reading must go on if writing fails. An agent at its connection limit sends the reason before it
             # disconnects, and one with a full buffer waits for us to read its answers.
             with suppress(BrokenPipeError, BlockingIOError):
@@ -534,13 +550,24 @@ class Session:
         if self._silent_since is None and (self._owed or not self._version):
             self._silent_since = monotonic()
 
-    def _hear(self, wait: float) -> None:
-        """Sends queued requests and reads once. Raises `TimeoutError` if the agent has been silent for `wait` seconds."""
+    def _set_timeout(self, seconds: float) -> None:
+        """Setting it is a system call."""
+        if self._line.gettimeout() != seconds:
+            self._line.settimeout(seconds)
+
+    def _hear_all(self) -> None:
+        """Sends queued requests, and reads what has arrived."""
+        with suppress(TimeoutError):
+            while self._hear(0) == FRAME_MAX:
+                pass
+
+    def _hear(self, wait: float) -> int:
+        """Sends queued requests, and returns the bytes of one read. Raises `TimeoutError` after a silence of `wait` seconds."""
         self._push()
         self._read_at = monotonic()
         silence = 0 if self._silent_since is None else monotonic() - self._silent_since
         try:
-            self._line.settimeout(max(wait - silence, 0))
+            self._set_timeout(max(wait - silence, 0))
             if self._version:
                 heard = self._line.recv(FRAME_MAX)
             else:
@@ -572,16 +599,11 @@ class Session:
             if self._service_name and self._version > 9:
                 self._send(pack("nt", INTRODUCE, self._service_name), lambda _: None)
             self._tell_served_names()
-            self._start_thread()
+            self._reporter.start(self)
             # A full pool sends no request that would wake the thread.
-            if self._accounts.active or self._notes.unsent:
+            if self._accounts.active or self._queues.active or self._notes.unsent:
                 self.wake()
-        return None
-
-    def _start_thread(self) -> bool:
-        """Returns whether the reporting thread runs. Without it, calls decided by the page would go unreported."""
-        self._has_thread = self._has_thread or forks.start_thread(self._tell, "breakerd")
-        return self._has_thread
+        return len(heard)
 
     def _take_answers(self) -> None:
         """Passes each complete answer to its callback."""
@@ -630,74 +652,71 @@ class Session:
                 self._slots.pop(next(iter(self._slots)))
             self._slots[service.path] = slot
             tally = Tally(service, self, slot)
-            self._tallies.setdefault(service.path, []).append(tally)
+            self._tallies.add(tally)
             service.place(tally)
-            self.wake()
+            self.wake_soon()
         if before is not None:
             before.leave()
 
-    def _tell(self) -> None:
-        """Runs the reporting thread, which sends outcomes every few milliseconds and sleeps when idle."""
-        pause: float | None = None
-        while not self.is_over:
-            with suppress(queue.Empty):
-                self._wake.get(timeout=pause)
-                while True:
-                    self._wake.get_nowait()
-            with suppress(*TROUBLE), self._speaking(DEADLINE_MAX):
-                self._adopt_resumed()
-                self._leave_if_unreferenced()
-                if self._silent_since is None:
-                    self._send_backlog()
-                has_news = self._tell_pools() | self._tell_news(tuple(self._tallies))
-                self._tell_queues()
-                with suppress(TimeoutError):
-                    self._hear(0)
-                    self._send_backlog()
-                self._watch_beat()
-                pause = TELLING_MIN if has_news or pause is None else min(2 * pause, TELLING_MAX)
-                # A permit that is dropped wakes nobody, so calls in flight are polled.
-                if (
-                    not self._owed
-                    and not any(self._under_way.values())
-                    and not any(tally.is_polled() for tally in self._all_tallies())
-                ):
-                    has_pools = self._version >= POOLS_SINCE and self._accounts.active
-                    pause = TELLING_MAX if has_pools or self._queues.active else None
-                if self._feed.subscriptions:
-                    pause = min(pause or REVIEW_MAX, REVIEW_MAX)
-            if self._is_released:
-                self.flush(PATIENCE)
-                self.end()
+    def run_round(self) -> float:
+        """Sends what is due, and reads what has arrived. Returns when the reporting thread must do so again."""
+        due_at = monotonic() + INTERVAL_MAX
+        with suppress(*TROUBLE), self._speaking(DEADLINE_MAX):
+            self._adopt_resumed()
+            if self._tallies.are_sole_holders(holders(self._client)):
+                # That finalizes the client.
+                for tally in self._tallies.all():
+                    tally.leave()
+            if self._silent_since is None:
+                self._send_backlog()
+            awaits_limits = self._version >= POOLS_SINCE and self._accounts.has_urgent_reports()
+            self._tell_pools()
+            self._tell_news(self._tallies.visit_due())
+            self._tell_queues()
+            self._hear_all()
+            if self._silent_since is None:
+                self._send_backlog()
+            self._watch_beat()
+            due_at = self._next_round(awaits_limits=awaits_limits)
+        if self._is_released:
+            self.flush(PATIENCE)
+            self.end()
+        return due_at
+
+    def _next_round(self, *, awaits_limits: bool) -> float:
+        if awaits_limits or self._out:
+            pause = INTERVAL_MIN
+        elif self._owed:
+            pause = INTERVAL_MAX
+        else:
+            pause = WATCH_INTERVAL if self._feed.subscriptions or self._tallies.use_page() else math.inf
+        return min(
+            monotonic() + pause,
+            self._tallies.due_at(),
+            self._feed.due_at(),
+            self._accounts.due_at() if self._version >= POOLS_SINCE else math.inf,
+            self._queues.due_at(),
+        )
+
+    def conclude(self) -> None:
+        """Counts what the connection has left unanswered or unsent, as the reporting thread's last task."""
         with self._lock:
             for then in self._owed.values():
                 then((FAILED, None, "the connection was closed"))
         unsent = len(self._reports) + len(self._reports_by_path)
-        self.count(reports_lost=unsent + sum(tally.lost() for tally in self._all_tallies()))
+        self.count(reports_lost=unsent + sum(tally.lost() for tally in self._tallies.all()))
         if self._is_released and self._page is not None:
             # The mapping has a descriptor, which a permit that has ended would keep open.
             self._page.release()
 
-    def _leave_if_unreferenced(self) -> None:
-        """Drops the services at once if only their tallies hold them, and only they hold the client. That finalizes it."""
-        if 0 < holders(self._client) <= len(self._tallies) and all(
-            holders(tallies[-1].service) <= len(tallies) for tallies in self._tallies.values()
-        ):
-            for tally in self._all_tallies():
-                tally.leave()
-
-    def _all_tallies(self) -> list[Tally]:
-        return [tally for tallies in tuple(self._tallies.values()) for tally in tallies]
-
-    def _tell_pools(self, *, is_urgent: bool = False) -> bool:
-        """Queues the reports on worker pools that are due. Returns whether there were any."""
-        reports = self._accounts.reports(is_urgent=is_urgent) if self._version >= POOLS_SINCE else []
-        for report in reports:
-            self._send_frame(report)
-        return bool(reports)
+    def _tell_pools(self, *, is_urgent: bool = False) -> None:
+        """Queues the reports on worker pools that are due."""
+        if self._version >= POOLS_SINCE:
+            for report in self._accounts.reports(is_urgent=is_urgent):
+                self._send_frame(report)
 
     def _tell_queues(self, *, is_urgent: bool = False) -> bool:
-        """Like `_tell_pools`, for waiting calls. For an older agent, the reports are discarded."""
+        """Like `_tell_pools`, for waiting calls. Returns whether there were any. For an older agent, they are discarded."""
         reports = self._queues.reports(is_urgent=is_urgent) if self._version else []
         if not self.knows_waits:
             return False
@@ -718,42 +737,20 @@ class Session:
                     self._send_frame(frame)
                 # They get no reply, and `flush` needs one.
                 self._send(pack("nn", TELL_USED, 0), lambda _: None)
-        if self._feed.subscriptions or self._feed.unsent:
+        if self._feed.subscriptions or self._feed.unsent or self._feed.watched:
             for frame in self._feed.frames(self._fields):
                 self._send_frame(frame)
 
-    def _tell_news(self, paths: Iterable[str]) -> bool:
-        """Queues reports of the page's decisions and of outcomes. Returns whether there were any."""
+    def _tell_news(self, news: News) -> None:
+        """Queues reports of the page's decisions and of outcomes."""
         self._tell_served_names()
-        used: list[tuple[bytes, int]] = []
-        waiting: list[tuple[bytes, int]] = []
         entries = [self._entry(path, call, 1) for path, call in taken(self._reports_by_path)]
-        now, long_ago = monotonic(), monotonic_ns() - WAITING_MIN
-        for path in paths:
-            tallies = self._tallies[path]
-            granted = rejected = 0
-            for tally in tuple(tallies):
-                went, refused, outcomes = tally.news(now)
-                granted, rejected = granted + went, rejected + refused
-                entries += [self._entry(path, call, repeat) for call, repeat in outcomes if self._tells(call)]
-            if granted or rejected:
-                self.count(by_page=granted + rejected, granted=granted, rejected=rejected)
-            if under_way := sum(tally.under_way() for tally in tallies):
-                under_way = min(under_way + sum(tally.queued_in_silence() for tally in tallies), UNDER_WAY_MAX)
-            if granted or rejected or under_way != self._under_way.get(path, 0):
-                self._under_way[path] = under_way
-                used.append((pack("tnnn", path, granted, rejected, under_way), 0))
-            waits = [tally.waiting(long_ago) for tally in tallies]
-            calls = min(sum(calls for calls, _ in waits), UNDER_WAY_MAX)
-            if calls != self._waiting.get(path, 0) and self._version > 6:
-                self._waiting[path] = calls
-                for_ms = (monotonic_ns() - max(until for _, until in waits)) // 1_000_000
-                waiting.append((pack("tnn", path, calls, for_ms if calls else 0), 0))
-            if all(tally.is_done() for tally in tallies) and not under_way:
-                for tally in tallies:
-                    tally.kept = None
-                for of_paths in (self._tallies, self._under_way, self._waiting):
-                    of_paths.pop(path, None)
+        entries += [self._entry(*outcome) for outcome in news.outcomes if self._tells(outcome[1])]
+        used = [(pack("tnnn", *counts), 0) for counts in news.used]
+        waiting = [(pack("tnn", *counts), 0) for counts in news.waiting if self._version > 6]
+        if used:
+            granted, rejected = sum(counts[1] for counts in news.used), sum(counts[2] for counts in news.used)
+            self.count(by_page=granted + rejected, granted=granted, rejected=rejected)
         reports = taken(self._reports)
         # Collected last and sent first, so that an instance's failure always precedes the service's report of it.
         self._tell_choices()
@@ -764,16 +761,16 @@ class Session:
                 self._send(pack("nn", CANCEL, permit), functools.partial(self._note_taken, 0))
             else:
                 self._send(pack("nnnNTn", REPORT, permit, *self._fields(call)), functools.partial(self._note_taken, 1))
-        fallbacks = self._news_of_fallbacks()
+        fallbacks = self._news_of_fallbacks() if self._fallbacks else []
         told_of = ((TELL_USED, used), (REPORT_BATCH, entries), (TELL_WAITING, waiting), (TELL_FALLBACKS, fallbacks))
         for kind, items in told_of:
-            self._send_batches(kind, items)
+            if items:
+                self._send_batches(kind, items)
         if self._second_attempts:
             for report in taken(self._second_attempts):
                 self._send_frame(report)
             # They get no reply, and `flush` needs one.
             self._send(pack("nn", TELL_USED, 0), lambda _: None)
-        return bool(used or entries or waiting or reports)
 
     def _send_backlog(self) -> None:
         if self._backlog:
@@ -838,13 +835,14 @@ TROUBLE = (OSError, ValueError, LookupError, RuntimeError)
 
 FALLBACKS_MAX = SECOND_ATTEMPTS_MAX = 8_192  # Queued reports of each.
 SLOTS_MAX = 16_384  # Remembered slots: as many as a page has.
+UNREAD_MAX = 16  # Answers. The socket's buffer holds a few hundred, however short.
 
-# Times in seconds, except `WAITING_MIN` in nanoseconds.
+# Times in seconds.
 DEADLINE_MAX = 3_600.0  # Longer than any caller would wait for a breaker.
-TELLING_MIN, TELLING_MAX = 0.005, 0.1  # The reporting interval while busy, and after a quiet period.
+WATCH_INTERVAL = 0.5  # Between rounds without calls, while the page or weights are in use: that of the heartbeat.
+WEIGHTS_AGE_MAX = 0.005  # A choice reads the connection first if nothing has for this long.
 PATIENCE = 1.0  # An agent that does not answer for this long is suspended or stuck.
 GRACE = 0.25  # Added to the deadline of a call that the agent may refuse. Longer than a CPU quota stops a process.
 QUEUEING_MAX = 2.0  # How long such a call waits behind other threads while the agent answers them.
 TURN_MAX = 0.005  # The lock is held for a fraction of this, unless its holder waits for a slow agent.
 FAREWELL = 0.1  # How long an exiting program waits for its last reports to be acknowledged.
-WAITING_MIN = 1_000_000_000  # Older calls are reported as waiting, in case the process is killed. Most end sooner.

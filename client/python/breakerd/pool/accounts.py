@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 import weakref
 from collections import OrderedDict
 from time import monotonic
@@ -145,12 +146,20 @@ class Accounts:
         return sum(account.sent - len(account.idle) for account in self._by_path.get(path, {}).values())
 
     def note_use(self, account: Account, *, is_urgent: bool = False) -> bool:
-        """Has an account reported. Returns whether that is due at once. This needs `lock`."""
+        """Has an account reported. Returns whether that is due in the next round. This needs `lock`."""
         is_urgent |= account not in self.active
         self.active[account] = True
         if is_urgent:
             self._urgent.add(account)
         return is_urgent
+
+    def has_urgent_reports(self) -> bool:
+        """Returns whether an account is new or has begun to reject calls. Calls may then wait for the agent's reply."""
+        return bool(self._urgent)
+
+    def due_at(self) -> float:
+        """Returns when `reports` may next have any, unless an account is used meanwhile."""
+        return min(self._due_at if self.active else math.inf, self.local_calls.due_at())
 
     def reports(self, *, is_urgent: bool) -> list[bytes]:
         """Returns the encoded reports that are due. `is_urgent` says that the agent is about to decide a call."""

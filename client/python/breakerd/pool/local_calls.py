@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 import weakref
 from collections import Counter
 from time import monotonic, monotonic_ns
@@ -32,6 +33,10 @@ class LocalCalls:
         """Notes that it has."""
         worker.is_local = True
         self._workers.add(worker)
+
+    def due_at(self) -> float:
+        """Returns when the calls of the last count must be counted again. This needs no lock."""
+        return self._due_at if self.held else math.inf
 
     def recount(self, *, is_urgent: bool) -> set[Account]:
         """Returns the accounts whose counts have changed. A request counts once, and not if it also has a permit."""

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import itertools
 import math
 import random
 import weakref
@@ -17,6 +18,7 @@ from ..pool.slots import HeldSlot
 from ..rejected import Rejected
 
 Refuser = Literal["agent", "reserve", "other"]  # Decides which report counts the rejection.
+Key = tuple[str, bool]  # A queue's name, and whether its calls are jobs.
 
 
 class Refusal:
@@ -77,6 +79,7 @@ class Queue:
     """The calls that wait for one name, which are either all jobs or none. Its methods need `lock`."""
 
     def __init__(self, path: str, wait_us: int) -> None:
+        self.key = _key(path, wait_us)
         self.calls: set[Alarm] = set()  # Those of all lanes.
         self.rejected = 0  # This and the next are since the last report.
         self.has_arrivals = False
@@ -106,20 +109,21 @@ class Queues:
     """All queues of a client. An empty one stays while calls arrive, because the agent must know of such callers."""
 
     def __init__(self) -> None:
-        self.active: dict[tuple[str, bool], Queue] = {}
+        self.active: OrderedDict[Key, Queue] = OrderedDict()  # In the order of their last reports.
+        self._touched: dict[Key, None] = {}  # Those that may need a report before it is due.
         self.closings = 0  # A call stops waiting when this changes.
         self._calls = 0
         self._due_at = 0.0
 
     def arrive(self, path: str, wait_us: int, slot: HeldSlot | None) -> Lane:
         """Notes a call, and returns its lane. This needs `lock`."""
-        key = (path, wait_us > JOB_WAIT_US)
+        key = _key(path, wait_us)
         queue = self.active.get(key)
         if queue is None:
             if len(self.active) >= SERVICES_MAX:
                 self.active.pop(next((name for name, each in self.active.items() if not each.calls), key), None)
             queue = self.active[key] = Queue(path, wait_us)
-            self._due_at = 0.0
+            self._touched[key], self._due_at = None, 0.0
         queue.has_arrivals, lane = True, queue.lane(slot)
         # A task whose loop no longer runs cannot leave by itself.
         while lane.calls and (head := lane.head()) and (head.is_orphaned() or lane.calls[head] < monotonic()):
@@ -132,6 +136,7 @@ class Queues:
             return False
         lane.calls[call] = until
         lane.queue.calls.add(call)
+        self._touched[lane.queue.key] = None
         self._calls += 1
         return True
 
@@ -141,8 +146,14 @@ class Queues:
             was_head = lane.head() is call
             self._calls -= lane.calls.pop(call, None) is not None
             lane.queue.calls.discard(call)
+            self._touched[lane.queue.key] = None
             if was_head and (head := lane.head()):
                 head.ring()
+
+    def count_rejection(self, lane: Lane) -> None:
+        """Counts a call whose wait has ended without a permit. This needs `lock`."""
+        lane.queue.rejected += 1
+        self._touched[lane.queue.key] = None
 
     def end_waits(self) -> None:
         """Has the calls with a wait rejected, including those in their first attempt."""
@@ -158,9 +169,17 @@ class Queues:
     def connected(self) -> None:
         """Notes a new connection, which needs all reports."""
         with lock[0]:
-            self._due_at = 0.0
+            self._touched, self._due_at = dict.fromkeys(self.active), 0.0
             for queue in self.active.values():
                 queue.report_due = 0.0
+
+    def due_at(self) -> float:
+        """Returns when `reports` may next have any. While calls wait, changes are polled."""
+        if not self.active:
+            return math.inf
+        with lock[0]:
+            first = next(iter(self.active.values()), None)
+            return self._due_at if self._calls or self._touched or not first else max(first.report_due, self._due_at)
 
     def reports(self, *, is_urgent: bool) -> list[bytes]:
         """Returns the encoded reports that are due, and drops idle queues."""
@@ -169,13 +188,20 @@ class Queues:
         with lock[0]:
             now, reports = monotonic(), []
             self._due_at = now + CHANGE_INTERVAL
-            for key, queue in tuple(self.active.items()):
+            keys, self._touched = self._touched, {}
+            keys |= dict.fromkeys(itertools.takewhile(lambda key: now >= self.active[key].report_due, self.active))
+            for queue in filter(None, map(self.active.get, keys)):
                 is_due = now >= queue.report_due
                 if queue.has_changed() or (is_due and (queue.calls or queue.has_arrivals)):
                     reports.append(queue.report(now))
+                    self.active.move_to_end(queue.key)
                 elif is_due:
-                    del self.active[key]
+                    del self.active[queue.key]
             return reports
+
+
+def _key(path: str, wait_us: int) -> Key:
+    return path, wait_us > JOB_WAIT_US
 
 
 CALLS_MAX = 100_000

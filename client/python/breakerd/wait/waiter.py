@@ -82,6 +82,7 @@ class Waiter:
                 if not lane.calls:
                     lane.note_refusal(self._refusal)
                 self._is_queued = self._queues.join(lane, self._alarm, self._until)
+            self._client._wake_reporter(is_urgent=False)
             while self._is_queued and not self._is_closed() and (now := monotonic()) < self._until:
                 if now >= too_late:
                     self._refusal = lane.refusal
@@ -162,13 +163,13 @@ class Waiter:
         """Counts and builds the rejection."""
         with lock[0]:
             if refusal.by == "agent":
-                arrive(self._client, self._target.path, self._wait_us).queue.rejected += 1
+                self._queues.count_rejection(arrive(self._client, self._target.path, self._wait_us))
             elif refusal.by == "reserve":
                 account.rejected += 1
                 report_use(self._client, account, is_urgent=account.rejected == 1)
         is_late = refusal.code == "unconfirmed"
         if tally := self._target.placed if is_late else None:
-            tally.refused.append(None)
+            tally.count_refusal()
         self._client._count(rejected=tally is None, late=is_late)
         rejected = refusal.rejection()
         rejected._is_by_close = self._is_closed()
@@ -180,7 +181,7 @@ def arrive(client: WaitingClient, path: str, wait_us: int) -> Lane:
     with lock[0]:
         lane = client._queues.arrive(path, wait_us, nesting.slot_for(path))
     if not lane.queue.report_due:
-        client._wake_reporter()
+        client._wake_reporter(is_urgent=False)
     return lane
 
 
