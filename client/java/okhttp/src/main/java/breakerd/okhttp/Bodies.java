@@ -13,6 +13,7 @@ import okhttp3.Response;
 import okhttp3.ResponseBody;
 import okio.Buffer;
 import okio.BufferedSink;
+import okio.BufferedSource;
 import okio.ForwardingSink;
 import okio.ForwardingSource;
 import okio.Okio;
@@ -76,8 +77,7 @@ final class Bodies {
   }
 
   static Response withSource(Response response, Source source) {
-    ResponseBody body = response.body();
-    return response.newBuilder().body(ResponseBody.create(Okio.buffer(source), body.contentType(), body.contentLength())).build();
+    return response.newBuilder().body(new Download(response.body(), Okio.buffer(source))).build();
   }
 
   /** The last network interceptor, so that the others see the application's own body. */
@@ -87,6 +87,32 @@ final class Bodies {
     boolean isObserved = call != null && request.body() != null && !request.body().isDuplex();
     return chain.proceed(
         isObserved ? request.newBuilder().method(request.method(), new Upload(request.body(), call.upload())).build() : request);
+  }
+
+  /** Asks for the media type only on demand, because OkHttp parses it each time. */
+  private static final class Download extends ResponseBody {
+    private final ResponseBody original;
+    private final BufferedSource source;
+
+    Download(ResponseBody original, BufferedSource source) {
+      this.original = original;
+      this.source = source;
+    }
+
+    @Override
+    public MediaType contentType() {
+      return original.contentType();
+    }
+
+    @Override
+    public long contentLength() {
+      return original.contentLength();
+    }
+
+    @Override
+    public BufferedSource source() {
+      return source;
+    }
   }
 
   private static final class Upload extends RequestBody {
