@@ -6,7 +6,6 @@ import math
 import time
 from collections.abc import Iterator
 from contextlib import suppress
-from email.utils import mktime_tz, parsedate_tz
 
 from ..base import mistakes
 from ..base.wire import RETRY_AFTER_PREFIX
@@ -86,7 +85,10 @@ def _header(headers: object, name: str) -> str:
 
 
 def _date(text: str) -> int | None:
-    with suppress(ValueError, OverflowError, IndexError):
+    # The module takes a tenth of this package's time to load, and HTTP clients have already loaded it.
+    with suppress(ValueError, OverflowError, IndexError, ImportError, OSError):
+        from email.utils import mktime_tz, parsedate_tz
+
         parsed = parsedate_tz(text)
         return None if parsed is None else mktime_tz(parsed)
     return None
