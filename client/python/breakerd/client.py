@@ -461,6 +461,9 @@ class Client:
 
         Without weights, an agent or the local breakers decide each instance under its own name.
         """
+        subscription = session.subscription(path, offered) if (session := self._session) else None
+        if subscription and subscription.weights:
+            return subscription.weights, subscription
         subscription, has_breakers = None, True
         try:
             _, subscription = self._converse(
@@ -553,10 +556,11 @@ class Client:
         with self._counting:
             self._budgets.earn(path)
 
-    def _record_outcome(self, path: str, call: Call, repeat: int) -> None:
+    def _record_outcomes(self, outcomes: list[tuple[str, Call, int]]) -> None:
         if self._earnings:
             with self._counting:
-                self._earnings.record(path, call[0], call[1], repeat)
+                for path, call, repeat in outcomes:
+                    self._earnings.record(path, call[0], call[1], repeat)
 
     def _record_retry(self, path: str, has_succeeded: bool) -> None:
         with self._counting:
@@ -703,7 +707,7 @@ class Client:
                 on_answer,
                 self._accounts,
                 self._queues,
-                _weakly(self._record_outcome),
+                _weakly(self._record_outcomes),
                 self._served_names,
                 weakref.ref(self),
             )
@@ -782,7 +786,7 @@ def _weakly(method: Callable[..., None]) -> Callable[..., None]:
 
 def _report(session: Session, service: Service, permit: int, call: Call) -> None:
     session.report(permit, call)
-    session.on_outcome(service.path, call, 1)
+    session.on_outcomes([(service.path, call, 1)])
     service.permit_ended()
     if call[0] == SUCCESS:
         service.streams_hang = False

@@ -38,8 +38,8 @@ def pack(form: str, *values: Any) -> bytes:
 def decode(body: bytes) -> tuple[int, Answer]:
     """Returns the request id and the answer. Raises `ValueError` or `LookupError` if the message is malformed."""
     rest = io.BytesIO(body)
-    question, kind = _unpack_one("n", rest), _unpack_one("n", rest)
-    answer = (kind, *(_unpack_one(field, rest) for field in ANSWERS[kind]))
+    question, kind = _number(rest), _number(rest)
+    answer = (kind, *[_unpack_one(field, rest) for field in ANSWERS[kind]])
     if rest.read(1):
         raise ValueError("bytes after the end of the message")
     return question, answer
@@ -68,15 +68,15 @@ def decode_weights(body: bytes) -> Answer:
 
 
 def _unpack_one(kind: str, rest: io.BytesIO) -> Any:
+    if kind == "n":
+        return _number(rest)
     if kind.isupper():
-        return _unpack_one(kind.lower(), rest) if _unpack_one("n", rest) else None
+        return _unpack_one(kind.lower(), rest) if _number(rest) else None
     if kind == "j":
         return [_unpack_one("n", rest) for _ in range(JUDGEMENT_FIELDS)]
     if kind == "s":
         return _first_state(rest)
-    number = _exactly(1, rest)[0]
-    if number > 250:
-        number = int.from_bytes(_exactly(WIDTHS[number], rest), "little")
+    number = _number(rest)
     if kind == "a":
         return (number, *(_unpack_one(field, rest) for field in ANSWERS[number]))
     if kind == "r":
@@ -86,7 +86,13 @@ def _unpack_one(kind: str, rest: io.BytesIO) -> Any:
         return [_unpack_one("t", rest) for _ in range(number)]
     if kind == "v":
         return [_unpack_one(field, rest) for field in VERDICTS[number]]
-    return _exactly(number, rest).decode() if kind == "t" else number
+    return _exactly(number, rest).decode()
+
+
+def _number(rest: io.BytesIO) -> int:
+    if not (first := rest.read(1)):
+        raise ValueError("the message is truncated")
+    return first[0] if first[0] < 251 else int.from_bytes(_exactly(WIDTHS[first[0]], rest), "little")
 
 
 def _first_state(rest: io.BytesIO) -> int | None:

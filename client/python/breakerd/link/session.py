@@ -134,7 +134,7 @@ class Session:
         on_answer: Callable[[], None] = lambda: None,
         accounts: Accounts | None = None,
         queues: Queues | None = None,
-        on_outcome: Callable[[str, Call, int], None] = lambda *_: None,
+        on_outcomes: Callable[[list[tuple[str, Call, int]]], None] = lambda _: None,
         served_names: Sequence[str] = (),
         client: Callable[[], object] = lambda: None,
     ) -> None:
@@ -142,7 +142,7 @@ class Session:
         self._is_released = False
         self._served_names = served_names  # The client appends to it.
         self._served_names_sent = 0
-        self.on_outcome = on_outcome
+        self.on_outcomes = on_outcomes
         self._queues = queues or Queues()
         self._accounts = accounts or Accounts(None, has_local_breaker=False)
         self._on_answer = on_answer
@@ -239,10 +239,16 @@ class Session:
 
         self._converse(wait, lambda: bool(answers), send)
 
-    def follow_weights(self, path: str, offered: int, wait: float) -> Subscription | None:
-        """Returns a service's subscription, or None if the agent is too old. Only a new one waits for its weights."""
+    def subscription(self, path: str, offered: int) -> Subscription | None:
+        """Returns a service's subscription with the weights that have arrived, if it has one. Never waits."""
         if monotonic() - self._read_at > WEIGHTS_AGE_MAX:
             self.poll()
+        if found := None if self.is_over else self._feed.current(path):
+            found.offer(offered)
+        return found
+
+    def follow_weights(self, path: str, offered: int, wait: float) -> Subscription | None:
+        """Returns a service's subscription, or None if the agent is too old. Only a new one waits for its weights."""
 
         def is_answered() -> bool:
             found = self._feed.current(path)
@@ -744,8 +750,7 @@ class Session:
     def _tell_news(self, news: News) -> None:
         """Queues reports of the page's decisions and of outcomes."""
         self._tell_served_names()
-        entries = [self._entry(path, call, 1) for path, call in taken(self._reports_by_path)]
-        entries += [self._entry(*outcome) for outcome in news.outcomes if self._tells(outcome[1])]
+        entries = self._entries([(path, call, 1) for path, call in taken(self._reports_by_path)] + news.outcomes)
         used = [(pack("tnnn", *counts), 0) for counts in news.used]
         waiting = [(pack("tnn", *counts), 0) for counts in news.waiting if self._version > 6]
         if used:
@@ -774,7 +779,7 @@ class Session:
 
     def _send_backlog(self) -> None:
         if self._backlog:
-            self._send_batches(REPORT_BATCH, [self._entry(*entry) for entry in self._backlog.take() if self._tells(entry[1])])
+            self._send_batches(REPORT_BATCH, self._entries(self._backlog.take()))
 
     def _send_batches(self, kind: int, items: list[tuple[bytes, int]]) -> None:
         """Queues encoded items, each with the number of outcomes that it reports."""
@@ -783,9 +788,13 @@ class Session:
             told = functools.partial(self._note_taken, sum(calls_told))
             self._send(pack("nn", kind, len(packed)) + b"".join(packed), told)
 
-    def _entry(self, path: str, call: Call, repeat: int) -> tuple[bytes, int]:
+    def _entries(self, outcomes: list[tuple[str, Call, int]]) -> list[tuple[bytes, int]]:
         """Counts and encodes outcomes that have no permit."""
-        self.on_outcome(path, call, repeat)
+        if outcomes := [outcome for outcome in outcomes if self._tells(outcome[1])]:
+            self.on_outcomes(outcomes)
+        return [self._entry(*outcome) for outcome in outcomes]
+
+    def _entry(self, path: str, call: Call, repeat: int) -> tuple[bytes, int]:
         return pack("tnNTnn", path, *self._fields(call), repeat), repeat
 
     def _fields(self, call: Call) -> tuple[int, int | None, str | None, int]:
