@@ -122,7 +122,6 @@ class Permit:
     )
     _classifier: Classifier  # Set only for a guard with `classify`.
     _is_honoured: bool  # Set only if the call is allowed for the sake of an outer guard.
-    _observer: Observer  # Set only for a call to a chosen instance, or on a balanced connection.
     _unless_success: Callable[[int, str | None], None]  # Set only inside a call with a fallback.
 
     def __init__(
@@ -149,6 +148,7 @@ class Permit:
         self._moment: object = IN_FLIGHT  # None once the call has ended.
         self._scope: Scope | None = None
         self._request: RequestCall | None = None
+        self._observer: Observer | None = None  # For a call to a chosen instance, or on a balanced connection.
         self._lender: Permit | None = None  # The permit on which an inner guard runs.
         self._worker: Worker | None = None
         self._ticket: Ticket | None = None
@@ -371,7 +371,7 @@ class Permit:
                 if was_callers:
                     outcome = NOT_MADE
                 elif not (self._scope and self._scope.shared):
-                    if hasattr(self, "_observer"):
+                    if self._observer is not None:
                         self._observer.inner_ended((outcome[0], took_us, fitting(outcome[1]), outcome[2], ()))
                     outcome = NOT_MADE
                     if thread == threading.get_ident():
@@ -403,9 +403,15 @@ class Permit:
             self._note_hang(outcome)
             if hasattr(self, "_unless_success"):
                 self._unless_success(outcome, kind)
-        call = (outcome, self._took_us() if took_us is None else took_us, fitting(kind), origin, classes)
+        call = (
+            outcome,
+            self._took_us() if took_us is None else took_us,
+            None if kind is None else fitting(kind),
+            origin,
+            classes,
+        )
         counted = UNUSED if origin == EXCUSED else call
-        if hasattr(self, "_observer"):
+        if self._observer is not None:
             self._observer.ended(counted)
         if self._request is not None and outcome in (SUCCESS, IGNORED):
             self._note_progress(self._request, call[1])
@@ -470,7 +476,7 @@ class Permit:
         """Sets whether the call is open without waiting for the service. The agent would take it for a hang."""
         if self._moment is None:
             return
-        if hasattr(self, "_observer"):
+        if self._observer is not None:
             self._observer.set_resting(is_resting)
         if worker := self._worker:
             worker.set_resting(is_resting)

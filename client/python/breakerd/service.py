@@ -21,7 +21,7 @@ from .base.wire import PICK_AGENT, PICK_CLIENT, Answer
 from .cache.sharing import CacheScope
 from .call import holding, inner, nesting
 from .call.admission import Admission, Owner, Undecided, report_use, spare_worker
-from .call.answers import awaited, followed
+from .call.answers import awaited, followed, followed_result
 from .call.own_queue import OwnQueue
 from .call.page import (
     ALL_PPM,
@@ -186,20 +186,39 @@ class Service:
         nesting only on a service's first call or at a nested failure; until then, a success counts twice. A second
         `acquire` without `with` is a separate call.
         """
+        return self._acquire_fast() or self._acquire_to_hold()
+
+    def acquire_async(self) -> AbstractAsyncContextManager[Permit, None]:
+        """Like `acquire`, for an `async with` block. It can wait without blocking the event loop."""
+        return _AsyncBlock(self)
+
+    def acquire_for_guard(self) -> Permit:
+        """Like `acquire`, for an adapter that makes the call itself. It shares a permit that the caller holds."""
+        permit = self._acquire_fast() or self._begin_call(is_guard=True)
+        permit._was_guard = True
+        return permit
+
+    def acquire_for_async_guard(self) -> Coroutine[Any, Any, Permit]:
+        """Like `acquire_for_guard`, but it can wait for a worker in an event loop."""
+        request = current_request()
+        return self._acquire_async() if request is None else self._begin_call_async(request)
+
+    def _acquire_fast(self) -> PagePermit | None:
+        """The fast path. It has a permit for a call outside other guards, if the cached decision applies and there is room."""
         turn = self._turn
         if turn.words[turn.index] != turn.word or enclosing()._moment is not None or not unforked[0]:
-            return self._acquire_to_hold()
+            return None
         try:
             worker: Worker | None = self._idle.pop()
         except IndexError:
             worker = spare_worker(self._client, self)
         if worker is None:
-            return self._acquire_to_hold()
+            return None
         permit = PagePermit()
         permit._worker = worker
         permit._turn = turn
         permit._moment = turn.moment
-        permit._scope = None
+        permit._scope = permit._observer = None
         request = current_request()
         if request is None:
             permit._request = None
@@ -212,22 +231,6 @@ class Service:
         if turn.tally.is_quiet:
             turn.tally.stir()
         return permit
-
-    def acquire_async(self) -> AbstractAsyncContextManager[Permit, None]:
-        """Like `acquire`, for an `async with` block. It can wait without blocking the event loop."""
-        return _AsyncBlock(self)
-
-    def acquire_for_guard(self) -> Permit:
-        """Like `acquire`, for an adapter that makes the call itself. It shares a permit that the caller holds."""
-        is_plain = enclosing()._moment is None and current_request() is None
-        permit = (is_plain and self._acquire_at_once()) or self._begin_call(is_guard=True)
-        permit._was_guard = True
-        return permit
-
-    def acquire_for_async_guard(self) -> Coroutine[Any, Any, Permit]:
-        """Like `acquire_for_guard`, but it can wait for a worker in an event loop."""
-        request = current_request()
-        return self._acquire_async() if request is None else self._begin_call_async(request)
 
     def _begin_call(self, is_guard: bool) -> Permit:
         """Gets a permit on the slow path. The call counts once in its request, however often it asks."""
@@ -539,7 +542,7 @@ class Service:
             self._idle = deque()
 
     def _run(self, function: Function, fallback: Function | None, args: Any, kwargs: Any, _classifier: None = None) -> Any:
-        """Runs one call. The fast path repeats `acquire`, because calling it would cost a tenth more."""
+        """Runs one call. It repeats `_acquire_fast`, because calling it would cost a tenth more."""
         turn = self._turn
         if turn.words[turn.index] != turn.word or enclosing()._moment is not None or not unforked[0]:
             return self._run_otherwise(function, fallback, args, kwargs)
@@ -553,7 +556,7 @@ class Service:
         permit._worker = worker
         permit._turn = turn
         permit._moment = turn.moment
-        permit._scope = None
+        permit._scope = permit._observer = None
         request = current_request()
         if request is None:
             permit._request = None
@@ -612,6 +615,35 @@ class Service:
         self, function: Function, fallback: Function | None, args: Any, kwargs: Any, classifier: Classifier | None = None
     ) -> Any:
         """Runs one call of an async function."""
+        permit = self._acquire_fast() if classifier is None else None
+        if permit is None:
+            return await self._run_async_otherwise(function, fallback, args, kwargs, classifier)
+        try:
+            coroutine = function(*args, **kwargs) if kwargs else function(*args)
+        except BaseException:
+            # The arguments do not match, so no call was made.
+            permit.cancel()
+            raise
+        # The garbage collector may close this coroutine in a context that the permit does not enclose.
+        permit._was_guard = True
+        if permit._turn.is_attentive:
+            return await awaited(coroutine, permit)
+        set_enclosing(permit)
+        try:
+            answer = await coroutine
+        except BaseException as error:
+            permit._fail(error)
+            permit._leave()
+            raise
+        if type(answer) not in COMPLETE or permit._scope is not None:
+            permit._leave()
+            return followed_result(answer, coroutine, permit)
+        permit.__exit__(None, None, None)
+        return answer
+
+    async def _run_async_otherwise(
+        self, function: Function, fallback: Function | None, args: Any, kwargs: Any, classifier: Classifier | None
+    ) -> Any:
         try:
             permit = await self.acquire_for_async_guard()
         except Rejected as rejected:

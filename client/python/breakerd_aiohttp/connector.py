@@ -38,27 +38,32 @@ class BreakerConnector(TCPConnector):
         """Returns a connection for the request."""
         if (exchange := _exchange_of(req)) is None:
             return await super().connect(req, *args, **options)
-        exchange.route = self._route(req, exchange)
-        try:
-            connection = await self._usable_connection(exchange, req, *args, **options)
-        finally:
-            exchange.route, exchange.skips_kept_connections = None, False
+        if route := self._ordering and self._route(req, exchange):
+            exchange.route = route
+            try:
+                connection = await self._usable_connection(exchange, route, req, *args, **options)
+            finally:
+                exchange.route, exchange.skips_kept_connections = None, False
+        else:
+            exchange.enter_queue()
+            connection = await super().connect(req, *args, **options)
+            exchange.leave_queue()
         exchange.begin_upload()
         return connection
 
-    async def _usable_connection(self, exchange: Sending, req: ClientRequest, *args: Any, **options: Any) -> Connection:
+    async def _usable_connection(
+        self, exchange: Sending, route: Route, req: ClientRequest, *args: Any, **options: Any
+    ) -> Connection:
         """Returns one that is not retired. A retired one is closed here, where no other call can be using it."""
-        if route := exchange.route:
-            route.plan_test(req.url.raw_host or "", req.url.port or 0, lambda: self._has_room(req))
+        route.plan_test(req.url.raw_host or "", req.url.port or 0, lambda: self._has_room(req))
         while True:
-            if route:
-                route.leave()
+            route.leave()
             exchange.enter_queue()
             connection = await super().connect(req, *args, **options)
             is_kept = exchange.leave_queue()
-            if not (route and is_kept and connection.transport):
+            if not (is_kept and (transport := connection.transport)):
                 return connection
-            protocol = connection.transport.get_protocol()
+            protocol = transport.get_protocol()
             if (link := self._links.get(protocol)) is None:
                 # An unguarded request has opened it.
                 link = self._links[protocol] = Link(route.upstream(req.url.raw_host or "", req.url.port or 0))
@@ -76,8 +81,7 @@ class BreakerConnector(TCPConnector):
 
     def _get(self, key: Any, *args: Any, **options: Any) -> Any:
         """aiohttp looks for a kept connection here, and has none without a key."""
-        exchange = sending.get()
-        is_skipped = isinstance(exchange, Sending) and exchange.skips_kept_connections
+        is_skipped = self._ordering and isinstance(exchange := sending.get(), Sending) and exchange.skips_kept_connections
         return super()._get(cast("Any", None) if is_skipped else key, *args, **options)
 
     async def _create_connection(self, req: ClientRequest, *args: Any, **options: Any) -> Any:
@@ -116,8 +120,8 @@ class BreakerConnector(TCPConnector):
             await resolver.close()
 
     def _route(self, request: ClientRequest, exchange: Sending) -> Route | None:
-        route = Route(exchange.client, exchange) if self._ordering else None
-        if route and request.proxy:
+        route = Route(exchange.client, exchange)
+        if request.proxy:
             route.warn_only_guarded("the request goes through a proxy")
             return None
         return route

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import functools
 import weakref
+from collections.abc import Callable
 from contextlib import suppress
 from typing import Any, cast
 
@@ -17,9 +18,9 @@ import breakerd
 from breakerd.balance.balancing import Route
 from breakerd.call.answers import within
 from breakerd.call.downloads import Progress
-from breakerd.http.exchange import Exchange, sending
+from breakerd.http.exchange import Exchange, sending, stop_sending
 from breakerd.http.idleness import Idleness
-from breakerd.http.redirects import Redirect, leading_to
+from breakerd.http.redirects import Redirect, latest_redirect, leading_to
 from breakerd.http.stream_body import StreamBody
 from breakerd.outcome.outcomes import NOT_MADE, is_interruption
 from breakerd.outcome.results import ABANDONED, SERVICE
@@ -43,7 +44,7 @@ class Sending(Exchange):
     async def send(self, request: ClientRequest, handler: ClientHandlerType) -> ClientResponse:
         """Returns the response once its headers have arrived."""
         self.begin_upload()
-        request.response_class = _response_class(cast("type", request.response_class))
+        request.response_class = _response_class(request.response_class)  # type: ignore[arg-type]
         token, limit = sending.set(self), self.permit.call_timeout
         try:
             response = await (handler(request) if limit is None else within(limit, handler(request), asyncio))
@@ -54,9 +55,7 @@ class Sending(Exchange):
             raise
         finally:
             self.request = None
-            # The garbage collector may close the coroutine in another context.
-            with suppress(ValueError):
-                sending.reset(token)
+            stop_sending(token)
         self._follow(request, response)
         return response
 
@@ -90,6 +89,8 @@ class Sending(Exchange):
     def _follow(self, request: ClientRequest, response: ClientResponse) -> None:
         if not self._is_timed:
             self.permit._began = None
+        if response.content.is_eof() and self.respond_in_full(response.status, response.headers):
+            return
         reading, session = self.respond(response.status, response.headers), request.session
         if isinstance(reading, Redirect):
             with suppress(ValueError):
@@ -101,18 +102,18 @@ class Sending(Exchange):
                 loop.call_later(ENVIRONMENT_WAIT, reading.stop) if session.trust_env else loop.call_soon(reading.stop)
             reading.end()
         elif isinstance(reading, StreamBody):
-            vars(response)["_breakerd_end"] = StreamWatch(response.content, reading, lambda: session.closed).end
+            cast("_Response", response)._breakerd_end = StreamWatch(response.content, reading, lambda: session.closed).end
         elif response.content.is_eof():
             reading.end()
         else:
             progress = _Progress(response, self.permit, reading, lambda: session.closed)
             progress.follow(response)
-            vars(response)["_breakerd_end"] = progress.end
+            cast("_Response", response)._breakerd_end = progress.end
 
 
 def redirect_to(request: ClientRequest) -> Redirect | None:
     """Returns the redirect that the request follows, and ends one that it does not."""
-    redirect = leading_to(asyncio.current_task())
+    redirect = leading_to(asyncio.current_task()) if latest_redirect() else None
     if redirect is None or redirect.location == request.url:
         return redirect
     redirect.stop()
@@ -121,9 +122,10 @@ def redirect_to(request: ClientRequest) -> Redirect | None:
 
 def _has_source(request: ClientRequest) -> bool:
     """Whether the upload may wait for the program, as for an iterable or a pipe."""
-    if isinstance(request.body, (bytes, aiohttp.BytesPayload)):
+    body = request.body
+    if isinstance(body, (bytes, aiohttp.BytesPayload)):
         return False
-    return bool(request.chunked) or isinstance(request.body, aiohttp.AsyncIterablePayload)
+    return bool(request.chunked) or isinstance(body, aiohttp.AsyncIterablePayload)
 
 
 class _Progress(Progress):
@@ -151,6 +153,8 @@ class _Progress(Progress):
 class _Response(ClientResponse):
     """Sees the request's connection, and ends the call as soon as the caller is done with the body."""
 
+    _breakerd_end: Callable[..., None] | None = None  # Set while the call outlasts the headers.
+
     async def start(self, connection: Connection) -> ClientResponse:
         protocol, transport = connection.protocol, connection.transport
         if (idleness := _idleness.get(protocol)) is None:
@@ -170,16 +174,22 @@ class _Response(ClientResponse):
 
     def close(self) -> None:
         super().close()
-        vars(self).pop("_breakerd_end", _nothing)()
+        if end := self._breakerd_end:
+            self._breakerd_end = None
+            end()
 
     def release(self) -> Any:
         released = super().release()
-        vars(self).pop("_breakerd_end", _nothing)()
+        if end := self._breakerd_end:
+            self._breakerd_end = None
+            end()
         return released
 
     async def read(self) -> bytes:
+        if not (end := self._breakerd_end):
+            return await super().read()
         # Only the reader learns of a `total` timeout, after aiohttp has closed the response.
-        end = vars(self).pop("_breakerd_end", _nothing)
+        self._breakerd_end = None
         try:
             return await super().read()
         except asyncio.TimeoutError as timeout:
@@ -187,10 +197,6 @@ class _Response(ClientResponse):
             raise
         finally:
             end()
-
-
-def _nothing(_timeout: BaseException | None = None) -> None:
-    """Stands for the end of a call that has already ended."""
 
 
 @functools.lru_cache

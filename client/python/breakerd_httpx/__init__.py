@@ -49,7 +49,7 @@ from breakerd.balance.internals import first_difference
 from breakerd.balance.repeatable_request import RepeatableRequest
 from breakerd.base.hosts import host_name
 from breakerd.call.reading import Reading
-from breakerd.http.exchange import Exchange, Gate, Source, sending
+from breakerd.http.exchange import Exchange, Gate, Source, sending, stop_sending
 from breakerd.http.redirects import Redirect, leading_to
 from breakerd.permit import NO_PERMIT
 from breakerd.repeat.contender import NoRoomError
@@ -286,9 +286,7 @@ class _Exchange(Exchange):
         self.request.extensions = {**self._extensions, "timeout": self._timeouts}
 
     def __exit__(self, _kind: object, error: BaseException | None, _trace: object) -> None:
-        # The garbage collector may close a coroutine in another context.
-        with suppress(ValueError):
-            sending.reset(self._token)
+        stop_sending(self._token)
         del self._token
         # A transport that reads the whole request replaces its stream.
         if isinstance(self.request.stream, Source):
@@ -358,12 +356,16 @@ class _AsyncBody(*_classes("AsyncByteStream")):  # type: ignore[misc]
 
     async def __aiter__(self) -> AsyncIterator[bytes]:
         reading = self._reading
-        with reading:
+        reading.resume()
+        try:
             async for piece in self._stream:
                 reading.pause()
                 yield piece
                 reading.resume()
-        reading.end()
+        except BaseException as error:
+            reading.fail(error)
+            raise
+        reading.finish()
 
     async def aclose(self) -> None:
         """Ends the call. Closing early is not a failure."""

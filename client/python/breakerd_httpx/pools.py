@@ -202,7 +202,9 @@ class _Connection(Mixin):  # type: ignore[misc]
         return bool(super().is_available()) and usage.takes_calls() and not (usage.is_being_checked or usage.is_reserved)
 
     def is_idle(self) -> bool:
-        return not self._usage.is_used() and bool(super().is_idle())
+        # httpcore asks each connection once for each idle one.
+        usage = self._usage
+        return not (usage.calls or usage.is_being_checked) and bool(super().is_idle())
 
     def has_expired(self) -> bool:
         return not self._usage.is_used() and (self._usage.is_drained() or bool(super().has_expired()))

@@ -3,8 +3,7 @@
 from __future__ import annotations
 
 import sys
-from collections.abc import Iterator
-from contextlib import contextmanager, suppress
+from contextlib import suppress
 from typing import Any
 
 from breakerd.balance.internals import first_difference
@@ -47,29 +46,32 @@ class _Pool(Mixin):  # type: ignore[misc]
     def create_connection(self, origin: object) -> Any:
         return _watch(super().create_connection(origin), self)
 
-    @contextmanager
-    def _breakerd_queue(self) -> Iterator[None]:
-        if exchange := sending.get():
-            exchange.enter_queue()
-        try:
-            yield
-        except Exception as error:
-            # A mock of the pool raises errors without a connection.
-            if exchange and not isinstance(error, library_of(self).PoolTimeout):
-                exchange.leave_queue()
-            raise
+    def _breakerd_fail(self, exchange: Exchange | None, error: Exception) -> None:
+        """A mock of the pool raises errors without a connection."""
+        if exchange and not isinstance(error, library_of(self).PoolTimeout):
+            exchange.leave_queue()
 
 
 class _SyncPool(_Pool):
     def handle_request(self, request: object) -> Any:
-        with self._breakerd_queue():
+        if exchange := sending.get():
+            exchange.enter_queue()
+        try:
             return super().handle_request(request)
+        except Exception as error:
+            self._breakerd_fail(exchange, error)
+            raise
 
 
 class _AsyncPool(_Pool):
     async def handle_async_request(self, request: object) -> Any:
-        with self._breakerd_queue():
+        if exchange := sending.get():
+            exchange.enter_queue()
+        try:
             return await super().handle_async_request(request)
+        except Exception as error:
+            self._breakerd_fail(exchange, error)
+            raise
 
 
 class _Connection(Mixin):  # type: ignore[misc]

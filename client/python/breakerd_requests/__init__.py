@@ -43,7 +43,7 @@ import threading
 from collections.abc import Callable
 from contextlib import suppress
 from typing import Any, cast
-from urllib.parse import urlsplit
+from urllib.parse import SplitResult, urlsplit
 
 import requests
 from requests import PreparedRequest, Response
@@ -76,7 +76,12 @@ class RejectedConnectionError(breakerd.Rejected, requests.ConnectionError):
 
 def host_of(request: PreparedRequest) -> str:
     """Returns the host, with its port unless that is the default."""
-    address = urlsplit(request.url or "")
+    return _host_in(*urlsplit(request.url or "")[:2])
+
+
+@functools.lru_cache(maxsize=256)
+def _host_in(scheme: str, authority: str) -> str:
+    address = SplitResult(scheme, authority, "", "", "")
     return host_name(address.scheme, address.hostname or "localhost", address.port)
 
 
@@ -217,18 +222,28 @@ def _follow(raw: Any, reading: Reading) -> None:
 def _body_class(kind: type) -> type:
     wrappers = {"read": _read, "read1": _read, "read_chunked": _iterate, "stream": _iterate}
     wrappers |= dict.fromkeys(("close", "drain_conn", "shutdown"), _close)
-    methods = {name: functools.partialmethod(run, getattr(kind, name)) for name, run in wrappers.items() if hasattr(kind, name)}
+    methods = {name: _wrapped(getattr(kind, name), run) for name, run in wrappers.items() if hasattr(kind, name)}
     return type(kind.__name__, (kind,), {"__module__": kind.__module__, **methods})
+
+
+def _wrapped(method: Callable[..., Any], run: Callable[..., Any]) -> Callable[..., Any]:
+    """A `partialmethod` would build a new object for each call."""
+    return lambda raw, /, *args, **options: run(raw, method, *args, **options)
 
 
 def _read(raw: Any, method: Callable[..., Any], *args: Any, **options: Any) -> Any:
     reading = raw._breakerd_reading
-    with reading:
+    reading.resume()
+    try:
         piece = method(raw, *args, **options)
-    if isinstance(reading, StreamBody) and (piece or not raw.isclosed()):
+    except BaseException as error:
+        reading.fail(error)
+        raise
+    is_closed = raw.isclosed()
+    if not is_closed or (piece and isinstance(reading, StreamBody)):
         reading.pause()
-    if raw.isclosed():
-        reading.end()
+    if is_closed:
+        reading.finish()
     return piece
 
 

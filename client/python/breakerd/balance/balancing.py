@@ -157,8 +157,7 @@ class Route:
 
     def leave(self) -> None:
         """Attributes the call to no connection."""
-        if hasattr(self._exchange.permit, "_observer"):
-            del self._exchange.permit._observer
+        self._exchange.permit._observer = None
 
     def for_further_connection(self, address: str | None) -> Route:
         """Returns a route that only opens a connection, to this address if there is one. It is no call of the service."""

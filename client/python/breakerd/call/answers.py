@@ -64,6 +64,11 @@ async def awaited(answer: Awaitable[Any], permit: Permit) -> Any:
         raise
     finally:
         permit._leave()
+    return followed_result(found, answer, permit)
+
+
+def followed_result(found: Any, answer: Awaitable[Any], permit: Permit) -> Any:
+    """Like `followed`, for what awaiting an answer has returned."""
     if found is answer or (hasattr(type(found), "__await__") and not _is_pending(type(found))):
         return _complete(found, permit)
     return followed(found, permit)
@@ -310,7 +315,7 @@ class _StandIn(Proxy):
             permit._fail(error)
             raise
         entered, self._took_us = self._entered, permit._took_us()
-        if hasattr(permit, "_observer"):
+        if permit._observer is not None:
             permit._observer.set_resting(True)
         status, outcome = status_of(entered), of_answer(entered)
         if status is None or not is_stream(status, attribute(entered, "headers")):

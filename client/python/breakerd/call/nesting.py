@@ -218,7 +218,7 @@ def _share(permit: Permit) -> SharedPermit | None:
             grant = permit._detach()
             if permit._follows_wait():
                 grant._note_wait()
-            scope.shared = SharedPermit(grant, scope.outer, getattr(permit, "_observer", None), is_guard=scope.is_guard)
+            scope.shared = SharedPermit(grant, scope.outer, permit._observer, is_guard=scope.is_guard)
         return cast("SharedPermit | None", scope.shared)
 
 

@@ -132,7 +132,7 @@ class Turn:
         """Returns a permit for a call that has already begun."""
         permit = PagePermit()
         permit._turn, permit._moment, permit._began, permit._scope = self, moment, began, None
-        permit._worker, permit._request = worker, None
+        permit._worker, permit._request, permit._observer = worker, None, None
         return permit
 
     def under_way(self) -> int:

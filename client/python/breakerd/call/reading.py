@@ -61,27 +61,39 @@ class Reading(Flow):
     @classmethod
     def of_status(cls, permit: Permit, status: int, headers: object) -> Reading:
         """Tracks the body of an HTTP response. An error status or a stream is reported at once."""
+        if of_status(status) != GOOD or not is_stream(status, headers):
+            return cls.of_body(permit, status, headers)
         reading = cls(permit, permit._took_us())
-        if of_status(status) != GOOD:
-            permit.answered(status, headers)
-        elif is_stream(status, headers):
-            permit._established(reading._took_us)
-        else:
+        permit._established(reading._took_us)
+        return reading
+
+    @classmethod
+    def of_body(cls, permit: Permit, status: int, headers: object) -> Reading:
+        """Like `of_status`, for a response that is no stream."""
+        reading = cls(permit, permit._took_us())
+        if of_status(status) is GOOD:
             permit._watch(GOOD, reading._took_us)
+        else:
+            permit.answered(status, headers)
         return reading
 
     def all_of(self, pieces: Iterable[T]) -> Iterator[T]:
         """Yields the pieces, then ends the call."""
-        with self:
+        self.resume()
+        try:
             for piece in pieces:
                 self.pause()
                 yield piece
                 self.resume()
-        self.end()
+        except BaseException as error:
+            self.fail(error)
+            raise
+        self.finish()
 
     def resume(self) -> None:
         """The reader waits for the next piece."""
-        self._permit._set_resting(False)
+        if self._permit._moment is not None:
+            self._permit._set_resting(False)
         self.reader = threading.get_ident()
         self.ask()
 
@@ -93,6 +105,13 @@ class Reading(Flow):
         if service := self._permit._service():
             service.own_queue.hear()
 
+    def finish(self) -> None:
+        """The reader has got the end of the answer. Like `pause` and `end`, but the call does not rest in between."""
+        self.reader = None
+        if service := self._permit._service():
+            service.own_queue.hear()
+        self.end()
+
     __enter__ = resume
 
     def __exit__(self, _kind: object, error: BaseException | None, _trace: object) -> None:
@@ -100,7 +119,7 @@ class Reading(Flow):
 
     def __del__(self) -> None:
         # An answer that arrived counts even if it was not read to the end.
-        if self._took_us is not None:
+        if self._took_us is not None and self._permit._moment is not None:
             self.close()
 
     def close(self) -> None:

@@ -55,6 +55,11 @@ class GeneratorReading(Reading):
             self._permit._watch(GOOD, self._took_us)
             _is_prompt[self._source] = _is_prompt.get(self._source, True) and self._took_us < PROMPT_US
 
+    def finish(self) -> None:
+        """The end may be the first that it hears."""
+        self.pause()
+        self.end()
+
 
 class KnownStream:
     """A request for a stream. It holds no probe while it is quiet, and is in flight only if such streams are prompt."""

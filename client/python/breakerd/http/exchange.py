@@ -6,7 +6,7 @@ import functools
 import math
 from collections.abc import AsyncIterable, AsyncIterator, Callable, Iterable, Iterator
 from contextlib import AbstractContextManager, nullcontext
-from contextvars import ContextVar
+from contextvars import ContextVar, Token
 from time import monotonic, monotonic_ns
 from typing import Any, TypeVar
 
@@ -19,7 +19,7 @@ from ..call.reading import Flow, Reading
 from ..call.streams import KnownStream
 from ..client import Client
 from ..outcome.outcomes import NOT_MADE, POOL_TIMED_OUT, is_interruption, is_stream, is_stream_type, of_error
-from ..outcome.results import ABANDONED, EXCUSED, TIMEOUT
+from ..outcome.results import ABANDONED, EXCUSED, SUCCESS, TIMEOUT
 from ..permit import Permit
 from ..rejected import Rejected
 from ..service import Service
@@ -50,8 +50,8 @@ class Exchange:
         self.has_lost_idle_connection = False  # Whether it was reset or closed before any byte of the response.
         self._queued_since: int | None = None
         self._queued_ns = 0
-        self._stream = KnownStream(self.permit) if is_stream_type(request.headers.get("accept")) else None
-        self._upload = Flow()
+        self._stream = KnownStream(permit) if is_stream_type(request.headers.get("accept")) else None
+        self._upload: Flow | None = None  # From the first read of its source.
         self._is_uploading = False
         self._in_source_since: int | None = None
 
@@ -134,27 +134,42 @@ class Exchange:
 
     def _fail(self, error: BaseException) -> None:
         """Transports raise plain built-in errors only for invalid arguments."""
-        has_left = self._is_uploading and is_interruption(error)
+        left_upload = self._upload if self._is_uploading and is_interruption(error) else None
         is_invalid = type(error) in (TypeError, ValueError, UnicodeEncodeError)
-        if self._in_source_since is not None or is_invalid or (has_left and self._upload.is_flowing()):
+        if self._in_source_since is not None or is_invalid or (left_upload and left_upload.is_flowing()):
             self.permit._fail(error, NOT_MADE, is_callers=True)
         else:
-            self.permit._fail(error, None, self._upload.waited_us() if has_left else None)
+            self.permit._fail(error, None, left_upload.waited_us() if left_upload else None)
 
     def respond(self, status: int, headers: object) -> Reading:
         """Continues the call with its response."""
-        self.leave_queue()
+        self._note_response(status)
+        if not is_stream(status, headers):
+            return (Redirect if is_redirect(status, headers) else Reading).of_body(self.permit, status, headers)
+        if 200 <= status < 300 and (service := self.permit._service()):
+            return StreamBody(self.permit, service, self.judge_link)
+        return (Redirect if is_redirect(status, headers) else Reading).of_status(self.permit, status, headers)
+
+    def respond_in_full(self, status: int, headers: object) -> bool:
+        """Ends the call with a response that has arrived completely, if that is a plain success. Returns whether it is."""
+        if not 200 <= status < 300 or is_stream(status, headers):
+            return False
+        self._note_response(status)
+        self.permit._end(SUCCESS)
+        return True
+
+    def _note_response(self, status: int) -> None:
+        if self._queued_since is not None:
+            self.leave_queue()
         self._queue.sent.discard(id(self))
         self._queue.hear()
         if self._stream is not None and status < 300:
             self._stream.respond()
-        if 200 <= status < 300 and is_stream(status, headers) and (service := self.permit._service()):
-            return StreamBody(self.permit, service, self.judge_link)
-        return (Redirect if is_redirect(status, headers) else Reading).of_status(self.permit, status, headers)
 
     def _enter_source(self) -> None:
         if self._is_uploading:
             self._queue.hear()
+        self._upload = self._upload or Flow()
         self._upload.hear()
         self._in_source_since = monotonic_ns()
         self.permit._set_resting(True)
@@ -162,6 +177,7 @@ class Exchange:
     def _leave_source(self, has_more: bool) -> None:
         self._resume(self._in_source_since)
         self._in_source_since, self._is_uploading = None, has_more
+        self._upload = self._upload or Flow()
         self._upload.ask()
 
     def _resume(self, since: int | None) -> None:
@@ -212,7 +228,7 @@ class Gate:
         """Returns the permit for a request, which may follow a redirect, or raises the adapter's `Rejected`."""
         service = _service(client, request, key, self._host_of, wait)
         try:
-            return _inherited(redirect, service) or (service.acquire_for_guard() if service else Permit())
+            return (redirect and _inherited(redirect, service)) or (service.acquire_for_guard() if service else Permit())
         except Rejected as rejected:
             args, fields = rejected.args, vars(rejected)
         # Outside the handler, so that the context is the caller's own.
@@ -224,7 +240,12 @@ class Gate:
         """Like `acquire`, for a task."""
         service = _service(client, request, key, self._host_of, wait)
         try:
-            return _inherited(redirect, service) or (await service.acquire_for_async_guard() if service else Permit())
+            if redirect and (permit := _inherited(redirect, service)):
+                return permit
+            if service and (permit := service._acquire_fast()):
+                permit._was_guard = True
+                return permit
+            return await service.acquire_for_async_guard() if service else Permit()
         except Rejected as rejected:
             args, fields = rejected.args, vars(rejected)
         raise self._rejection(args, fields, request)
@@ -241,8 +262,16 @@ class Gate:
         return error
 
 
-def _inherited(redirect: Redirect | None, service: Service | None) -> Permit | None:
-    return None if redirect is None else redirect.hand_over(None if service is None else service.path)
+def stop_sending(token: Token[Exchange | None]) -> None:
+    """Resets `sending`, unless the garbage collector closes a coroutine in another context."""
+    try:
+        sending.reset(token)
+    except ValueError:
+        return
+
+
+def _inherited(redirect: Redirect, service: Service | None) -> Permit | None:
+    return redirect.hand_over(None if service is None else service.path)
 
 
 def _service(

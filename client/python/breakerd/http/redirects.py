@@ -53,6 +53,11 @@ class Redirect(Reading):
         if not self._pending:
             super().end()
 
+    def finish(self) -> None:
+        """The call rests until the client follows."""
+        self.pause()
+        self.end()
+
     def hand_over(self, path: str | None) -> Permit | None:
         """Returns the permit for the next request, if that goes to the same service. Otherwise the call ends."""
         permit, service = self._permit, self._permit._service()
@@ -104,3 +109,4 @@ def _watched_class(kind: type, unfollowed: str | None) -> type:
 
 # Weak, because a body that is dropped unread must end its call.
 _latest: ContextVar[weakref.ref[Redirect] | None] = ContextVar("breakerd_redirect", default=None)
+latest_redirect = _latest.get

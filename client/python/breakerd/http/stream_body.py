@@ -84,6 +84,9 @@ class StreamBody(Reading):
     def __del__(self) -> None:
         self.close()
 
+    def finish(self) -> None:
+        self.end()
+
     def end(self) -> None:
         if _claim(self._ending):
             self._waits.finish()
@@ -144,7 +147,7 @@ class StreamBody(Reading):
             permit._end(*TIMED_OUT, waited_us) if error is None else permit._fail(error, TIMED_OUT, waited_us)
             return
         call = (TIMEOUT, waited_us, None, SERVICE, () if error is None else classes_of(error))
-        if hasattr(permit, "_observer"):
+        if permit._observer is not None:
             permit._observer.ended(call)
         if all(guard.has_ended for guard in self._live_guards()):
             self._service.report_without_permit(call)

@@ -62,9 +62,10 @@ def stems_from(error: BaseException, is_it: Callable[[BaseException], bool], dep
 
 def attribute(thing: object, name: str) -> Any:
     """Returns an attribute, or None if it is missing or its property raises."""
-    with suppress(Exception):
+    try:
         return getattr(thing, name, None)
-    return None
+    except Exception:
+        return None
 
 
 def text_of(error: object) -> str:

@@ -415,6 +415,8 @@ class Worker:
 
     def set_resting(self, is_resting: bool) -> None:
         """Stops or resumes counting. It wakes no call, because this one may resume at once."""
+        if self.is_active and self.is_taken and not is_resting:
+            return
         forks.check()
         with lock[0]:
             self._set_active(self.is_taken and not is_resting)

@@ -65,11 +65,6 @@ class WaitingService(Service):
         permit._was_guard = True
         return permit
 
-    def acquire_for_guard(self) -> Permit:
-        permit = self._begin_call(is_guard=True)
-        permit._was_guard = True
-        return permit
-
     def _acquire(self, is_guard: bool) -> Permit:
         if not loops.may_block():
             message = "synchronous calls to %s do not wait in an event loop; guard an `async def`, or use `acquire_async`"
@@ -92,6 +87,9 @@ class WaitingService(Service):
 
     async def _acquire_without_wait_async(self) -> Permit:
         return await self._plain._acquire_async()
+
+    def _acquire_fast(self) -> None:
+        """A call must not overtake those that wait."""
 
     def _acquire_at_once(self) -> Permit | None:
         self._prepare()
