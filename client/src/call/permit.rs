@@ -20,10 +20,8 @@ use tokio::time::Instant;
 
 pub(crate) use self::held::HeldPermit;
 #[cfg(any(feature = "reqwest", feature = "tower"))]
-pub(crate) use self::stream::DetachedCall;
+pub(crate) use self::stream::{DetachedCall, OuterGuard};
 use super::holder::{self, Borrow, Registration};
-#[cfg(any(feature = "reqwest", feature = "tower"))]
-use super::nesting::SharedPermit;
 use super::slot::{SlotLoan, SlotSource};
 use crate::agent_loss::is_loss;
 use crate::client::Client;
@@ -112,7 +110,7 @@ pub(crate) trait Delegate: std::fmt::Debug + Send + Sync {
 
     /// Returns the guard that has lent that permit.
     #[cfg(any(feature = "reqwest", feature = "tower"))]
-    fn lender(&self) -> Option<&Arc<SharedPermit>> {
+    fn lender(&self) -> Option<Arc<dyn OuterGuard>> {
         None
     }
 }

@@ -11,8 +11,7 @@ use super::EARLY;
 use super::deferred::DeferredCall;
 use super::read::Read;
 use crate::call::holder;
-use crate::call::nesting::SharedPermit;
-use crate::call::permit::{DetachedCall, HeldPermit};
+use crate::call::permit::{DetachedCall, HeldPermit, OuterGuard};
 use crate::fast_path::entry::ServiceEntry;
 use crate::fast_path::stalls::{Ending, Stage};
 use crate::fast_path::strikes::StreamEnd;
@@ -30,7 +29,7 @@ pub(super) struct StreamState {
     /// It reports a stall after that.
     detached: DetachedCall,
     /// The guards that share its permit, the outermost first.
-    guards: Vec<Arc<SharedPermit>>,
+    guards: Vec<Arc<dyn OuterGuard>>,
 }
 
 impl StreamState {
@@ -110,12 +109,12 @@ impl StreamState {
 }
 
 /// Reports a probe that still waits for its guards at that time. They may enclose a long loop.
-fn limit_wait(mut guards: Vec<Arc<SharedPermit>>, until: Instant) {
+fn limit_wait(mut guards: Vec<Arc<dyn OuterGuard>>, until: Instant) {
     if let (Some(innermost), Ok(runtime)) = (guards.pop(), Handle::try_current()) {
         runtime.spawn(async move {
             sleep_until(until).await;
             if guards.iter().chain([&innermost]).any(|guard| !guard.has_ended()) {
-                innermost.give_up();
+                innermost.stop_waiting();
             }
         });
     }

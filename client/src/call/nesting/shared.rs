@@ -18,6 +18,8 @@
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
+#[cfg(any(feature = "reqwest", feature = "tower"))]
+use crate::call::permit::OuterGuard;
 use crate::call::permit::{Delegate, Permit};
 use crate::call::slot::HeldSlot;
 use crate::client::Client;
@@ -202,17 +204,6 @@ impl SharedPermit {
         self.outer.iter().for_each(|outer| outer.record_saved());
     }
 
-    /// Records that an inner guard has got an event stream. A failure of this guard then makes its name troubled.
-    #[cfg(any(feature = "reqwest", feature = "tower"))]
-    pub(crate) fn record_stream(&self, entry: &Arc<ServiceEntry>) {
-        self.sharing().stream = Some(Arc::clone(entry));
-    }
-
-    #[cfg(any(feature = "reqwest", feature = "tower"))]
-    pub(crate) fn has_ended(&self) -> bool {
-        self.sharing().has_ended
-    }
-
     /// Returns the lock that orders this guard's waiting calls to one name.
     pub(crate) fn turn(&self, path: &str, is_job: bool) -> Arc<tokio::sync::Mutex<()>> {
         let turns = &mut self.sharing().turns;
@@ -341,8 +332,23 @@ impl Delegate for Loan {
     }
 
     #[cfg(any(feature = "reqwest", feature = "tower"))]
-    fn lender(&self) -> Option<&Arc<SharedPermit>> {
-        self.is_borrower().then_some(&self.shared)
+    fn lender(&self) -> Option<Arc<dyn OuterGuard>> {
+        self.is_borrower().then(|| Arc::clone(&self.shared) as _)
+    }
+}
+
+#[cfg(any(feature = "reqwest", feature = "tower"))]
+impl OuterGuard for SharedPermit {
+    fn record_stream(&self, entry: &Arc<ServiceEntry>) {
+        self.sharing().stream = Some(Arc::clone(entry));
+    }
+
+    fn has_ended(&self) -> bool {
+        self.sharing().has_ended
+    }
+
+    fn stop_waiting(&self) {
+        self.give_up();
     }
 }
 

@@ -4,7 +4,6 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use super::{AgentGrant, BoxedPermit, Delegate, GrantSource, Permit, PermitKind, Recipient, ending};
-use crate::call::nesting::SharedPermit;
 use crate::connection::queue::{Priority, QueuedRequest, Ticket};
 use crate::fast_path::entry::ServiceEntry;
 use crate::fast_path::pass::{Began, Pass};
@@ -19,13 +18,24 @@ pub(crate) struct DetachedCall {
     is_in_flight: bool,
 }
 
+/// An outer guard that has lent its permit to a stream.
+pub(crate) trait OuterGuard: std::fmt::Debug + Send + Sync {
+    /// Records that an inner guard has got an event stream. A failure of this guard then makes its name troubled.
+    fn record_stream(&self, entry: &Arc<ServiceEntry>);
+
+    fn has_ended(&self) -> bool;
+
+    /// Reports the stream's outcome without waiting for the guard's.
+    fn stop_waiting(&self);
+}
+
 impl Permit<'static> {
     /// Returns the guards that share this permit, the outermost first.
-    pub(crate) fn guards(&mut self) -> Vec<Arc<SharedPermit>> {
+    pub(crate) fn guards(&mut self) -> Vec<Arc<dyn OuterGuard>> {
         let mut guards = Vec::new();
         self.visit(&mut |permit| {
             if let GrantSource::Asked(AgentGrant { recipient: Recipient::Guard(delegate), .. }) = &permit.grant {
-                guards.extend(delegate.lender().cloned());
+                guards.extend(delegate.lender());
             }
         });
         guards
