@@ -149,8 +149,13 @@ fn no_instance_is_out_in_shadow_mode_or_while_its_service_is_open() {
     assert!(marks(&mut stand, &client).is_empty());
     let (mut stand, client) = with_instance_out("");
     stand.chosen(&client, "b", "failure", 1);
-    stand.chosen(&client, "a", "failure", 30);
-    assert_eq!(stand.driver.engine.services().view(S).unwrap().state(), StateKind::Open);
+    // A single burst of failures is tolerated.
+    let has_opened = (0..20).any(|_| {
+        stand.pass(SECOND / 10);
+        stand.chosen(&client, "a", "failure", 3);
+        stand.driver.engine.services().view(S).unwrap().state() == StateKind::Open
+    });
+    assert!(has_opened);
     assert!(marks(&mut stand, &client).is_empty());
 }
 
