@@ -22,8 +22,6 @@ const ONLY_RETIRES = "only retires connections: fetch has another dispatcher tha
 const CANNOT_RETIRE = "only guards requests: fetch uses HTTP/2 with another dispatcher than the default";
 const UNSEEN = "only guards requests whose connection it cannot see, as with a proxy, a mock or another fetch";
 
-const byPermit = new WeakMap<Permit, BalancedCall>();
-
 export class BalancedCall implements DialingCall {
   /** That of the current request, unless another dispatcher has it. */
   dialer: Dialer | undefined;
@@ -50,12 +48,11 @@ export class BalancedCall implements DialingCall {
     private readonly first?: BalancedCall,
   ) {
     this.origin = firstOrigin;
-    byPermit.set(permit, this);
+    permit.balanced = this;
   }
 
   static here(): BalancedCall | undefined {
-    const permit = enclosingPermit();
-    return permit ? byPermit.get(permit) : undefined;
+    return enclosingPermit()?.balanced;
   }
 
   /** Is read once for each new connection. */

@@ -78,6 +78,9 @@ function onEnd(message: unknown): void {
   if (call) call.isReceived = true;
   // An upgraded connection belongs to the application.
   if (!text(request, "upgrade")) connections.get(request)?.endRequest();
+  // The quick collections of V8 would keep the values.
+  calls.delete(request);
+  connections.delete(request);
 }
 
 function originOf(request: Message["request"]): string {

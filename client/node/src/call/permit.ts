@@ -3,12 +3,14 @@
 import { AsyncLocalStorage } from "node:async_hooks";
 import { performance } from "node:perf_hooks";
 
+import type { BalancedCall } from "../balance/call";
 import type { Log } from "../base/log";
 import { clearTimeout, setTimeout } from "../base/timers";
 import type { PolicyFallback } from "../cache/fallback";
 import type { Balancer } from "../choose/balancer";
 import type { Choice } from "../choose/choice";
 import type { Events, State } from "../events";
+import type { Hops } from "../http/hops";
 import type { History } from "../link/history";
 import { ABANDONED, CALLERS_ACT, CANCELLED, isFailure, type Outcome, SUCCESS, TIMEOUT } from "../outcome/outcome";
 import { RejectedError } from "../outcome/rejected";
@@ -153,6 +155,9 @@ export class Permit implements Caller {
   choice: Choice | undefined;
   /** The attempt of a repeatable call that this call is, or is a part of. */
   contender: Contender | undefined;
+  // These follow the requests of a fetch. They end with the call, because fetch keeps its async context for much longer.
+  hops: Hops | undefined;
+  balanced: BalancedCall | undefined;
   /** Ends the call. Once that runs, it includes the policy's timeout. */
   signal: AbortSignal | undefined;
   private waitedSignals: Grant["waitedSignals"];
@@ -530,6 +535,7 @@ export class Permit implements Caller {
     this.slot?.end();
     // Otherwise each call that schedules the next one would keep all earlier ones in memory.
     this.enclosing = this.outer = this.onRejection = this.onLeave = this.signal = this.slot = undefined;
+    this.hops = this.balanced = undefined;
     this.lenders = NO_SLOTS;
     this.hasEnded = true;
     if (!outer?.takeBack(this, grant, call)) grant?.settle(call);

@@ -50,7 +50,6 @@ interface Request {
   response: number;
 }
 
-const byPermit = new WeakMap<Permit, Hops>();
 const requests = new WeakMap<object, Request>();
 const origins = new Map<string, BusyOrigin>();
 let responses = 0;
@@ -73,7 +72,7 @@ export class Hops {
     private readonly isSameService: (url: URL) => boolean,
   ) {
     if (!isSubscribed) subscribeToUndici();
-    byPermit.set(permit, this);
+    permit.hops = this;
     this.queuedAt = origins.get(url.origin);
     this.queuedAt?.enqueue((this.queuedPath = url.pathname + url.search), this);
     permit.setQueued(this.isQueued);
@@ -158,8 +157,7 @@ function onCreate(message: unknown): void {
 }
 
 function ownerOf(origin: BusyOrigin, path: unknown): Hops | undefined {
-  const permit = enclosingPermit();
-  const running = permit ? byPermit.get(permit) : undefined;
+  const running = enclosingPermit()?.hops;
   // The application's `fetch` may make other requests, as for a token.
   const own = running?.url.origin === origin.name ? running : undefined;
   return own?.isQueued ? own : (origin.oldestFor(path) ?? own);

@@ -6,6 +6,7 @@ import type { ClientRequest, IncomingMessage } from "node:http";
 
 type Observer = (response: IncomingMessage) => void;
 
+/** An entry ends with its response. The quick collections of V8 would otherwise keep it, and with it the whole request. */
 const observers = new WeakMap<ClientRequest, Observer[]>();
 let isSubscribed = false;
 
@@ -18,5 +19,8 @@ export function beforeResponse(request: ClientRequest, observer: Observer): void
 
 function onHeaders(message: unknown): void {
   const { request, response } = message as { request: ClientRequest; response: IncomingMessage };
-  for (const observer of observers.get(request) ?? []) observer(response);
+  const waiting = observers.get(request);
+  if (!waiting) return;
+  observers.delete(request);
+  for (const observer of waiting) observer(response);
 }
