@@ -18,7 +18,7 @@ use self::pool::Shape;
 pub(crate) use self::queues::RefusedBy;
 use self::queues::WaitQueues;
 pub(crate) use self::shared::{Fate, Group, Member, SharedPools};
-use crate::core::backlog::{CallSource, PoolUpdate, PoolUse};
+use crate::core::backlog::{CallSource, Lag, PoolUpdate, PoolUse};
 use crate::core::time::MonoTime;
 use crate::mail::ConnectionId;
 
@@ -31,6 +31,7 @@ pub(crate) struct WorkerPools {
     sweep_at: MonoTime,
     /// The connections whose calls can wait for overdue ones.
     can_wait: BTreeSet<ConnectionId>,
+    lags: BTreeMap<ConnectionId, Lag>,
     memory: Memory,
     pub(crate) shared: SharedPools,
     pub(crate) queues: WaitQueues,
@@ -133,8 +134,14 @@ impl WorkerPools {
             knows_pool: pool.is_some_and(|pool| !pool.is_nominal()),
             can_wait: self.can_wait.contains(&connection) && !pool.is_some_and(|pool| pool.is_for_tasks),
             rides_out: pool.map_or(Duration::ZERO, |pool| pool.rides_out),
+            lag: self.lags.get(&connection).copied().unwrap_or_default(),
             ..CallSource::default()
         }
+    }
+
+    /// Records that a connection's process has run late by `delay`.
+    pub(crate) fn record_lag(&mut self, now: MonoTime, connection: ConnectionId, delay: Duration) {
+        self.lags.entry(connection).or_default().record(now, delay);
     }
 
     pub(crate) fn usage(&self, member: Member, service: &str) -> PoolUse {
@@ -171,6 +178,7 @@ impl WorkerPools {
         self.shared.disconnect(now, connection);
         self.queues.disconnect(connection);
         self.can_wait.remove(&connection);
+        self.lags.remove(&connection);
         self.by_service.retain(|_, pools| {
             self.len -= pools.extract_if(all_of(connection), |_, _| true).count();
             !pools.is_empty()

@@ -11,7 +11,6 @@ import (
 	"net"
 	"os"
 	"path/filepath"
-	"runtime"
 	"strings"
 	"sync"
 	"syscall"
@@ -73,7 +72,7 @@ func (l *link) connect(ctx context.Context) error {
 	go func() { defer tasks.Done(); end(l.read(socket, opening, greeted)) }()
 	go func() { defer tasks.Done(); end(l.write(ctx, socket, greeted)) }()
 	for seen, silent := l.linesReceived.Load(), 0; ctx.Err() == nil; {
-		sleep(ctx, checkInterval)
+		l.noteDelay(ctx, lateness(ctx, checkInterval))
 		if silent += l.endTurn(); l.linesReceived.Load() != seen {
 			seen, silent = l.linesReceived.Load(), 0
 		} else if silent >= silentChecks {
@@ -86,9 +85,9 @@ func (l *link) connect(ctx context.Context) error {
 }
 
 // endTurn returns 1 if a timer's turn counts as the agent's silence, and 0 if this process is behind. In a burst, the
-// reader and the writer queue behind thousands of goroutines, which a timer's goroutine overtakes unless it yields.
+// reader and the writer queue behind thousands of goroutines.
 func (l *link) endTurn() int {
-	if runtime.Gosched(); l.working.Load() > 0 {
+	if l.working.Load() > 0 {
 		return 0
 	}
 	return 1

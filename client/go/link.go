@@ -44,7 +44,7 @@ type link struct {
 	working     atomic.Int32 // The reader and the writer, while they do not wait for the socket.
 
 	linesReceived, unsentLines, unguarded, outcomesLost atomic.Int64
-	hasWarned, hasRetries                               atomic.Bool
+	hasWarned, hasRetries, isMeasuringLag               atomic.Bool
 
 	mutex       sync.Mutex
 	tallies     map[string]*tally

@@ -3,6 +3,7 @@
 
 pub(crate) mod backlog;
 mod incoming;
+mod lag;
 pub(crate) mod open_clients;
 pub(crate) mod queue;
 pub(crate) mod reconnect;

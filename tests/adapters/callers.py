@@ -46,6 +46,7 @@ If the HTTP client lacks what an option needs, the answer is `unsupported`.
 
 import asyncio
 import itertools
+import signal
 from pathlib import Path
 
 
@@ -80,6 +81,16 @@ class Caller:
         if await answer == ["unsupported"]:
             raise UnsupportedError
         return number, answer.result()
+
+    async def throttle(self) -> None:
+        """Stops the process for 90 ms in every 100, as a container's limit of a tenth of a core does."""
+        try:
+            while True:
+                for sign, seconds in ((signal.SIGSTOP, 0.09), (signal.SIGCONT, 0.01)):
+                    self._process.send_signal(sign)
+                    await asyncio.sleep(seconds)
+        finally:
+            self._process.send_signal(signal.SIGCONT)
 
     async def stop(self) -> None:
         if self._process.returncode is None:

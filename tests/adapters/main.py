@@ -12,6 +12,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 import broken
+import busy
 import healthy
 import known
 import sick
@@ -22,7 +23,7 @@ from known import Result
 from stage import Stage
 from trial import Case, Trial
 
-CASES = [*healthy.cases(), *sick.cases(), *streams.cases(), *broken.cases()]
+CASES = [*healthy.cases(), *sick.cases(), *streams.cases(), *broken.cases(), *busy.cases()]
 RUN_TIMEOUT = 180  # Seconds, twice the longest case.
 START_INTERVAL = 0.25  # Seconds, between the cases that mostly wait. Together, their handshakes would delay the other cases.
 
@@ -36,7 +37,7 @@ GATE_CASES = [
     *("sick-pod/hangs/four-addresses/overlapping/h2", "sick-pod/refuses/four-addresses/serial/h1"),
     *("sick-pod/silent/four-addresses/serial/h1", "hang-behind-a-small-pool/beside-*", "resets-under-load/one-shot/h1"),
     *("streams/slow-first-data/with-workers", "sick-streams/before-data/h1", "sick-streams/error-event/h1"),
-    *("broken-pod/repaired/*/h1", "broken-pod/removed"),
+    *("broken-pod/repaired/*/h1", "broken-pod/removed", "short-of-cpu"),
 ]
 
 
@@ -117,7 +118,8 @@ async def run_all(stage: Stage, runs: list[Run], rows: list[known.Row], jobs: in
             f"{run}: {each}: {details}" for each in known.differences(rows, run.case.name, run.adapter.name, result)
         )
 
-    await asyncio.gather(*map(check, runs))
+    for has_own_caller in (False, True):
+        await asyncio.gather(*(check(run) for run in runs if run.case.has_own_caller == has_own_caller))
     print(", ".join(f"{result.value}: {results[result]}" for result in Result))
     return differences
 

@@ -58,7 +58,8 @@ class Stage:
 
     @asynccontextmanager
     async def trial(self, case: Case, adapter: Adapter, mode: str) -> AsyncIterator[Trial]:
-        caller, port = await self._caller(adapter), next(self._ports)
+        port = next(self._ports)
+        caller = await self._caller(adapter, f"{adapter.name}-{port}" if case.has_own_caller else adapter.name)
         client, _ = await caller.ask("open", mode=mode, http2=int(case.layout.is_http2), **case.client)
         service = Service(case.layout, port, self._tls[case.layout.is_http2] if adapter.has_tls else None)
         trial = Trial(caller, client, service, f"s{port}.{DOMAIN}", self, is_plain=mode == "plain")
@@ -96,16 +97,16 @@ class Stage:
         output, _ = await process.communicate()
         return b"" if process.returncode else output
 
-    async def _caller(self, adapter: Adapter) -> Caller:
+    async def _caller(self, adapter: Adapter, name: str) -> Caller:
         async def start() -> Caller:
-            log = self._folder / f"{adapter.name}.log"
+            log = self._folder / f"{name}.log"
             caller = await Caller.start(adapter.command, self._environment | adapter.environment, log)
             self._cleanup.push_async_callback(caller.stop)
             return caller
 
-        if adapter.name not in self._callers:
-            self._callers[adapter.name] = asyncio.create_task(start())
-        return await self._callers[adapter.name]
+        if name not in self._callers:
+            self._callers[name] = asyncio.create_task(start())
+        return await self._callers[name]
 
     async def _wait_for_agent(self) -> None:
         while not await self.breakerctl("status"):  # noqa: ASYNC110 - another process has no event

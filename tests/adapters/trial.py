@@ -6,6 +6,7 @@ import json
 import time
 from collections import Counter
 from collections.abc import Awaitable, Callable, Iterator, Mapping
+from contextlib import contextmanager
 from dataclasses import dataclass, field
 from typing import Any, Protocol
 from urllib.parse import urlencode
@@ -81,6 +82,15 @@ class Trial:
     async def force_open(self, pod: Pod) -> None:
         await self._operator.breakerctl("force-open", f"{self.name}/{pod.address}:{self.service.port}", "--for=5m")
 
+    @contextmanager
+    def throttled(self) -> Iterator[None]:
+        """Leaves the caller a tenth of the time. It must be the trial's own."""
+        throttling = asyncio.create_task(self._caller.throttle())
+        try:
+            yield
+        finally:
+            throttling.cancel()
+
     def lost(self, *phases: str) -> list[Call]:
         return [call for call in self.calls if not call.is_served and (call.phase in phases or not phases)]
 
@@ -149,6 +159,7 @@ class Case:
     client: Mapping[str, object] = field(default_factory=dict)  # The options of the caller's `open`.
     needs_balance: bool = False
     mostly_waits: bool = False  # For the agent. It then runs beside the other cases, and is its own twin.
+    has_own_caller: bool = False  # It then runs after the other cases, because starting the callers would delay those.
 
 
 def describe(calls: list[Call]) -> str:

@@ -1,10 +1,12 @@
 //! One caller's calls in flight to a service, as evidence before any of them fails.
 //!
 //! Overdue calls limit new ones (`limit`), in any state of the breaker, to protect the caller's `pool`. A growing
-//! `queue` or `throttling` shows an overload, which the breaker hands to its ramp.
+//! `queue` or `throttling` shows an overload, which the breaker hands to its ramp. Neither counts the caller's own
+//! `lag`.
 
 mod activity;
 mod ages;
+mod lag;
 mod limit;
 mod long_calls;
 mod pool;
@@ -25,6 +27,7 @@ use super::recovery::ramp::OverloadEntry;
 use super::time::MonoTime;
 use activity::Activity;
 use ages::{Ages, count, since};
+pub use lag::Lag;
 use limit::{Limit, Pile};
 use long_calls::LongCalls;
 use pool::Pool;
@@ -40,6 +43,8 @@ use waiting::Waiting;
 pub struct Backlog {
     ages: Ages,
     activity: Activity,
+    /// That of the caller's most delayed process.
+    lag: Lag,
     baseline: Baseline,
     long: LongCalls,
     pool: Pool,
@@ -160,6 +165,7 @@ impl Backlog {
 
     /// Records a client's counts.
     pub fn track(&mut self, now: MonoTime, change: InFlightChange, child: u32) {
+        self.lag = self.lag.max(change.source.lag);
         if change.began > 0 || change.ended > 0 {
             self.end_undated();
         }
@@ -228,7 +234,7 @@ impl Backlog {
         calls: u32,
         around: &Circumstances,
     ) {
-        let is_late = took > Some(self.long.overdue_after());
+        let is_late = took > Some(self.long.overdue_after() + self.allowance(now, around));
         let on_time = if is_late { 0 } else { u64::from(calls) };
         if matches!(outcome, Outcome::Timeout | Outcome::Failure) {
             self.baseline.record_failures(calls);
@@ -273,8 +279,8 @@ impl Backlog {
                 return;
             }
         }
-        if let Some(misses) =
-            self.baseline.misses().filter(|misses| around.guards.queues && took >= misses.hits.faster_than)
+        let may_have_queued = around.guards.queues && took >= self.allowance(now, around);
+        if let Some(misses) = self.baseline.misses().filter(|misses| may_have_queued && took >= misses.hits.faster_than)
         {
             if took <= misses.latency.median {
                 self.pool.record_prompt_answer(now.before(took));
@@ -290,6 +296,17 @@ impl Backlog {
         if !is_queued && !is_bad_start {
             self.learn_latency(now, took, calls);
         }
+    }
+
+    #[inline]
+    fn allowance(&self, at: MonoTime, around: &Circumstances) -> Duration {
+        if around.guards.caller_lag { self.lag.allowance(at) } else { Duration::ZERO }
+    }
+
+    /// Returns the time up to which the calls in flight have waited for the service, and not for their caller.
+    fn waited_until(&self, now: MonoTime, around: &Circumstances) -> MonoTime {
+        let confirmed = self.activity.confirmed(now);
+        confirmed.before(self.allowance(confirmed, around))
     }
 
     /// Adds answers to the baseline. A proxy's average goes only here, because it lags too much to show a queue.

@@ -84,6 +84,8 @@ guards! {
     shared_overload,
     /// A delay on all services of one host is attributed to the caller.
     own_delay,
+    /// Calls are not late by the time that their library says it has lost itself.
+    caller_lag,
     /// Overdue calls limit new ones, although the service answers others.
     piles,
     /// The share of the first calls that stay open is usual.

@@ -65,6 +65,11 @@ impl InFlight {
         counts
     }
 
+    /// The services to which a connection has calls in flight.
+    pub(super) fn services(&self, connection: ConnectionId) -> impl Iterator<Item = &ServiceName> {
+        self.reported.get(&connection).into_iter().flat_map(BTreeMap::keys)
+    }
+
     pub(super) fn is_full(&self) -> bool {
         self.len >= ENTRIES_MAX
     }

@@ -116,6 +116,7 @@ impl Driver {
             LineRequest::Choices(choices) => self.take_choices(turn.now, turn.connection, choices),
             LineRequest::Lookup(lookup) => self.take_lookup(turn.now, &lookup),
             LineRequest::Testing { service, instance } => self.take_test(turn.now, &service, &instance),
+            LineRequest::Lag(delay) => self.take_lag(turn.now, turn.connection, delay),
             LineRequest::Waiting(report) => self.take_queue(turn.now, turn.connection, &report),
             LineRequest::Pool(report) => {
                 return self.take_pool(turn.now, turn.connection, report).map(LineReply::Limits);

@@ -28,6 +28,7 @@ impl Driver {
             WaitMessage::SecondAttempt(attempt) => return self.count_second_attempt(&attempt),
             WaitMessage::Lookup(lookup) => return self.take_lookup(now, &lookup),
             WaitMessage::Testing { service, instance } => return self.take_test(now, &service, &instance),
+            WaitMessage::Lag { delay_us } => return self.take_lag(now, connection, Duration::from_micros(delay_us)),
             WaitMessage::Serves { service } => return self.add_served(connection, &service),
             WaitMessage::Hold { permit } => return registry.hold_slot(holder, PermitId::from_u64(permit)),
             WaitMessage::Release { permit } => return registry.release_slot(holder, PermitId::from_u64(permit)),

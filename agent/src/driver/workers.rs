@@ -21,13 +21,26 @@ use crate::mail::ConnectionId;
 use crate::workers::{Fate, Member, RefusedBy, member_of};
 
 impl Driver {
+    /// Records that a process has run late, which also applies to the calls that it has already reported.
+    pub(super) fn take_lag(&mut self, now: MonoTime, connection: ConnectionId, delay: Duration) {
+        self.workers.record_lag(now, connection, delay);
+        let caller = self.asker(connection).caller();
+        let (registry, mut context) = self.engine.context_for(now, caller);
+        for service in self.in_flight.services(connection) {
+            let change =
+                InFlightChange { source: self.workers.source(connection, service.as_str()), ..Default::default() };
+            registry.track_in_flight(&mut context, service.as_str(), change);
+        }
+    }
+
     /// Returns `None` if the service cannot be tracked.
     pub(super) fn take_pool(&mut self, now: MonoTime, connection: ConnectionId, report: PoolReport) -> Option<Limits> {
         let asker = self.asker(connection);
         let (registry, mut context) = self.engine.context_for(now, asker.caller());
         let slot = registry.resolve(&mut context, &report.service).ok()??;
         // Any report shows that the caller is running.
-        registry.track_in_flight(&mut context, &report.service, InFlightChange::default());
+        let source = self.workers.source(connection, &report.service);
+        registry.track_in_flight(&mut context, &report.service, InFlightChange { source, ..InFlightChange::default() });
         if let Some(member) = member_of(connection, asker.uid, &report)
             && self.version(asker) >= Some(LOCAL_CALLS_SINCE)
         {

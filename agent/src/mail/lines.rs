@@ -1,6 +1,7 @@
 //! The messages of the line protocol, which `agent/docs/lines.md` specifies.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use breaker_client::wire::instances::{Lookup, SecondAttempt, Weights};
 use breaker_client::wire::waiting::WaitReport;
@@ -73,6 +74,8 @@ pub enum LineRequest {
         service: String,
         instance: String,
     },
+    /// The process's own scheduler has just been late by this time.
+    Lag(Duration),
     /// The application has a breaker of its own under this name.
     Claim {
         service: String,

@@ -99,6 +99,7 @@ pub fn parse(line: &str) -> Option<LineRequest> {
         }),
         "claim" => LineRequest::Claim { service, application: fields.text().to_owned() },
         "own" => LineRequest::OwnBreaker { service, is_rejecting: fields.text() == "1", rejected: fields.count()? },
+        "lag" => LineRequest::Lag(Duration::from_micros(service.parse().ok()?)),
         "sync" => LineRequest::Sync,
         _ => return None,
     })
@@ -283,7 +284,7 @@ fn word(variant: impl Serialize) -> String {
 }
 
 /// Tells clients which verbs they may send.
-const REVISION: u32 = 7;
+const REVISION: u32 = 8;
 
 /// The most durations of one run of successes.
 const DURATIONS_MAX: usize = 32;

@@ -26,6 +26,7 @@ use tokio_util::codec::{Encoder, FramedRead};
 
 use super::backlog::Backlog;
 use super::incoming::{Incoming, IncomingDecoder};
+use super::lag::LagMeter;
 use super::queue::{AgentReply, ConnectionNumber, QueueReceiver, QueuedRequest, ReplyTo, WaitNote};
 use super::served::ServedNames;
 use super::transport::AgentStream;
@@ -147,9 +148,13 @@ impl Session {
         let balancers = Arc::clone(&self.balancers);
         let mut urgent_choices = std::pin::pin!(balancers.urgent_report());
         let mut regular_choices = std::pin::pin!(sleep(CHOICE_INTERVAL));
-        let mut excused = None;
+        let (mut excused, mut lag) = (None, LagMeter::default());
         loop {
             let has_room = self.pending.len() < PENDING_MAX && self.out.len() < OUT_MAX;
+            let may_look = has_room && self.gather.pause().is_some();
+            if !may_look {
+                lag.suspend();
+            }
             tokio::select! {
                 biased;
                 answer = self.answers.next() => self.receive(answer)?,
@@ -200,12 +205,16 @@ impl Session {
                     regular_choices.set(sleep(CHOICE_INTERVAL));
                     self.report_choices();
                 }
-                () = &mut look, if has_room && self.gather.pause().is_some() => {
+                () = &mut look, if may_look => {
                     let now = Instant::now();
+                    if let Some(delay) = lag.measure(now).filter(|_| self.version >= waiting::LAG_SINCE) {
+                        let message = WaitMessage::Lag { delay_us: crate::wire::micros(delay) };
+                        waiting::encode(&message, &mut self.out).expect("invariant: a duration fits in a frame");
+                    }
                     let requests = self.gather.look(now, self.liveness.page().beat());
                     self.send_reports(requests);
                     self.ask_why();
-                    look.as_mut().reset(now + self.gather.pause().unwrap_or_default());
+                    look.as_mut().reset(lag.plan(now, self.gather.pause().unwrap_or_default()));
                 }
             }
         }

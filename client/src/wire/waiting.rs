@@ -33,6 +33,8 @@ pub enum WaitMessage {
     Lookup(Lookup),
     /// This process begins a test of an instance. It gets no reply.
     Testing { service: String, instance: String },
+    /// This process's own scheduler has just been late by this time. It gets no reply.
+    Lag { delay_us: u64 },
 }
 
 /// One queue of a client.
@@ -77,6 +79,9 @@ pub const WAITING_MAX: u32 = 100_000;
 
 /// The protocol version that added `Serves`.
 pub const SERVES_SINCE: u16 = 20;
+
+/// The protocol version that added `Lag`.
+pub const LAG_SINCE: u16 = 22;
 
 /// The most services that one client serves.
 pub const SERVED_MAX: usize = 64;

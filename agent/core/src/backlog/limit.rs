@@ -268,7 +268,7 @@ impl Backlog {
     fn mark_overdue(&mut self, now: MonoTime, around: &Circumstances) {
         let after =
             self.long.overdue_after().max(if now < self.streams_until { STREAM_RELEASE.end } else { Duration::ZERO });
-        let marked = self.ages.mark_overdue(self.activity.confirmed(now).before(after));
+        let marked = self.ages.mark_overdue(self.waited_until(now, around).before(after));
         if let Some(first) = marked.first() {
             let pile = self.pile.get_or_insert(Pile { excess: 0, first: *first });
             pile.excess = pile.excess.saturating_add(count(marked).saturating_mul(CALL));
@@ -353,7 +353,7 @@ impl Backlog {
             true => (Duration::ZERO, STALL_MIN),
             false => (self.hang_time(), HANG_CALLS),
         };
-        let is_long = self.activity.confirmed(now).since(oldest) >= time;
+        let is_long = self.waited_until(now, around).since(oldest) >= time;
         let needed = self.long.unlikely_run(around.tolerated).max(calls);
         (is_long && self.is_wide() && count(self.unanswered()) >= needed).then_some(oldest)
     }

@@ -11,8 +11,8 @@
 
 use std::time::Duration;
 
-use super::Backlog;
 use super::ages::count;
+use super::{Backlog, Lag};
 use crate::calls::progress::Progress;
 use crate::calls::wait::Wait;
 use crate::reason::Reason;
@@ -43,6 +43,7 @@ pub struct CallSource {
     /// Whether its application has closed its own breaker, so that trips do not apply to it.
     pub is_lifted: bool,
     pub progress: Progress,
+    pub lag: Lag,
 }
 
 /// The workers that one service holds.
@@ -131,6 +132,7 @@ impl Backlog {
     /// Records where a call comes from.
     #[inline]
     pub fn record_source(&mut self, now: MonoTime, source: CallSource) {
+        self.lag = self.lag.max(source.lag);
         self.waiting.record_source(now + ASSUMED_FOR, source);
         if let Some(from) = self.pool.known_from.as_mut().filter(|_| !source.knows_pool) {
             *from = now + ASSUMED_FOR;

@@ -15,6 +15,7 @@ mod held_slots;
 mod inconclusive_probes;
 mod instances;
 mod jobs;
+mod lag;
 mod listed_statuses;
 mod operators;
 mod outliers;

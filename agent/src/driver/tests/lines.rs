@@ -46,7 +46,7 @@ fn an_idle_service_is_forgotten_unless_calls_are_in_flight() {
     stand.pass(59 * SECOND);
     assert_eq!(stand.verbs(&client, &[], true), ["heartbeat"]);
     stand.pass(SECOND);
-    assert_eq!(stand.lines(&client, &[], true), [["forget", "idle"], ["heartbeat", "7"]]);
+    assert_eq!(stand.lines(&client, &[], true), [["forget", "idle"], ["heartbeat", "8"]]);
 }
 
 #[test]
@@ -211,4 +211,21 @@ fn a_lifted_call_passes_a_trip_but_no_limit_or_override() {
     let answers = lines.map(|line| stand.verbs(&client, &[line], false).pop().unwrap());
     assert_eq!(answers, ["rejected", "granted", "rejected", "rejected"]);
     assert_eq!(stand.service(&mut client, S).would_refuse, 0);
+}
+
+#[test]
+fn lag_excuses_the_calls_that_its_connection_has_already_reported() {
+    for (lag, is_limited) in [(&[][..], true), (&["lag 1000000"][..], false)] {
+        let mut stand = Stand::new();
+        let client = stand.connect(Some(USER));
+        stand.lines(
+            &client,
+            &["acquire payments 0", "succeeded payments  100 1000,1000", "used payments 50 0 50"],
+            false,
+        );
+        stand.pass(SECOND);
+        stand.lines(&client, &[&["used payments 0 0 50"], lag].concat(), false);
+        stand.pass(SECOND / 2);
+        assert_eq!(stand.driver.engine.services().view(S).unwrap().backlogs.limited_since().is_some(), is_limited);
+    }
 }

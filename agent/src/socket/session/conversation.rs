@@ -203,7 +203,7 @@ impl<S: Stream> Conversation<S> {
             WaitMessage::SecondAttempt(attempt) => self.naming.resolve(&mut attempt.service),
             WaitMessage::Lookup(lookup) => self.naming.resolve(&mut lookup.service),
             WaitMessage::Serves { service } | WaitMessage::Testing { service, .. } => self.naming.resolve(service),
-            WaitMessage::Hold { .. } | WaitMessage::Release { .. } => {}
+            WaitMessage::Hold { .. } | WaitMessage::Release { .. } | WaitMessage::Lag { .. } => {}
         }
         Mail::Waiting { connection: self.connection, message }
     }

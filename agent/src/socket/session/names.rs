@@ -66,7 +66,7 @@ pub(super) fn resolve_line(naming: &Naming, request: &mut LineRequest) {
         LineRequest::Choices(choices) => naming.resolve(&mut choices.service),
         LineRequest::Lookup(lookup) => naming.resolve(&mut lookup.service),
         LineRequest::Waiting(report) => naming.resolve(&mut report.service),
-        LineRequest::Hold(_) | LineRequest::Release(_) | LineRequest::Sync => {}
+        LineRequest::Hold(_) | LineRequest::Release(_) | LineRequest::Lag(_) | LineRequest::Sync => {}
     }
 }
 

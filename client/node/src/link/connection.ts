@@ -8,6 +8,7 @@ import { StringDecoder } from "node:string_decoder";
 
 import { type Fields, HELLO, helloIn, namespaceProblem, refusalIn } from "../base/protocol";
 import { clearInterval, clearTimeout, setInterval, setTimeout } from "../base/timers";
+import { LagMeter } from "./lag";
 
 export const NOT_RESPONDING = "the agent does not respond; check it with `breakerctl status`";
 
@@ -26,6 +27,8 @@ export interface Listener {
   lose(problem: string): void;
   /** The connection is being replaced at once, and the agent is not known to be away. */
   restart(): void;
+  /** The event loop has run late by this time. */
+  reportLag(delayMs: number): void;
   readonly hasWaiters: boolean;
 }
 
@@ -35,6 +38,9 @@ export class Connection {
   private isClosed = false;
   private pauseMs = PAUSE_MIN_MS;
   private retry: NodeJS.Timeout | undefined;
+  private readonly lag = new LagMeter((delayMs) => {
+    this.listener.reportLag(delayMs);
+  });
 
   constructor(
     private readonly path: string | undefined,
@@ -80,6 +86,7 @@ export class Connection {
     };
     // Silence is counted in turns of a timer, so that a blocked event loop does not count as the agent's silence.
     const watchdog = setInterval(() => {
+      this.lag.noteTimer(checkedAt + CHECK_MS);
       checkForStall();
       if (++silent > SILENT_CHECKS) end(NOT_RESPONDING);
     }, CHECK_MS).unref();

@@ -69,6 +69,8 @@ const SERVES_REVISION = 5;
 const REPEAT_REVISION = 6;
 /** The first revision with `testing` and `lookup`. */
 const TEST_REVISION = 7;
+/** The first revision with `lag`. */
+const LAG_REVISION = 8;
 const NOT_GRANTED = "the agent did not grant a permit in time";
 const POOL_WAIT_MS = 50;
 const UNCONFIRMED_FAILURES_MAX = 10;
@@ -157,6 +159,10 @@ export class Link implements Agent, ChoiceChannel, Decider, Endpoints, Listener,
   private sendServed(): void {
     const lines = this.revision >= SERVES_REVISION && this.connection.isWritable && this.served.takeLines();
     if (lines) this.connection.write(lines);
+  }
+
+  reportLag(delayMs: number): void {
+    if (this.revision >= LAG_REVISION && this.connection.isWritable) this.connection.write(`lag\t${micros(delayMs)}\n`);
   }
 
   balancer(service: string): Balancer {

@@ -149,6 +149,13 @@ public final class Outbox {
     }
   }
 
+  /** Tells the agent that this process has run late by that time. */
+  public synchronized void reportLag(long nanos) {
+    if (revision >= Wire.LAG_REVISION) {
+      ask(Wire.line("lag", nanos / 1000));
+    }
+  }
+
   public synchronized void sendNow() {
     if (!isUrgent) {
       isUrgent = true;

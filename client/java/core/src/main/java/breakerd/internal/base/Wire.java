@@ -40,6 +40,9 @@ public final class Wire {
   /** The first revision with the verbs {@code lookup} and {@code testing}. */
   static final long TEST_REVISION = 7;
 
+  /** The first revision with {@code lag}. */
+  static final long LAG_REVISION = 8;
+
   private Wire() {}
 
   /** Returns the first bytes of a connection in a namespace, which may be empty. */

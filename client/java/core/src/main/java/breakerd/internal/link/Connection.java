@@ -121,6 +121,7 @@ public final class Connection implements Runnable {
     String introduction = Wire.line("caller", Wire.text(options.serviceName(), 256));
     incoming.clear();
     long checked = System.nanoTime();
+    LagMeter lag = new LagMeter(checked, outbox::reportLag);
     for (int silent = 0; !isClosed; ) {
       if (read(channel)) {
         silent = 0;
@@ -141,10 +142,11 @@ public final class Connection implements Runnable {
       }
       key.interestOps(SelectionKey.OP_READ | (outgoing.hasRemaining() ? SelectionKey.OP_WRITE : 0));
       long untilCheck = checked + CHECK_NANOS - System.nanoTime();
-      long wait = isGreeted && !outgoing.hasRemaining() ? Math.min(outbox.nanosUntilDue(), untilCheck) : untilCheck;
+      long wait = lag.limit(isGreeted && !outgoing.hasRemaining() ? Math.min(outbox.nanosUntilDue(), untilCheck) : untilCheck);
       if (wait > 0) {
         selector.select(ready -> {}, 1 + TimeUnit.NANOSECONDS.toMillis(wait));
       }
+      lag.noteTurn(System.nanoTime(), wait);
     }
   }
 
