@@ -39,3 +39,20 @@ const PROBE: Duration = Duration::from_millis(10);
 
 /// The measuring ends after this long without a delay.
 const CALM: Duration = Duration::from_secs(1);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_late_timer_is_reported_and_shortens_the_pauses_for_a_second() {
+        let (mut lag, pause, ms) = (LagMeter::default(), Duration::from_millis(100), Duration::from_millis);
+        let on_time = lag.plan(Instant::now(), pause) + ms(5);
+        assert_eq!(lag.measure(on_time), None);
+        let late = lag.plan(on_time, pause) + ms(90);
+        assert_eq!(lag.measure(late), Some(ms(90)));
+        assert_eq!([lag.plan(late, pause), lag.plan(late + CALM, pause)], [late + PROBE, late + CALM + pause]);
+        lag.suspend();
+        assert_eq!(lag.measure(late + ms(60_000)), None);
+    }
+}

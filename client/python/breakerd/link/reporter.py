@@ -19,7 +19,7 @@ class Rounds(Protocol):
 
     is_over: bool
 
-    def run_round(self) -> float: ...
+    def run_round(self, delay: float) -> float: ...
     def conclude(self) -> None: ...
 
 
@@ -55,11 +55,12 @@ class Reporter:
     def _run(self, rounds: Rounds) -> None:
         due_at = math.inf
         while not rounds.is_over:
-            self._sleep(due_at)
-            due_at = rounds.run_round()
+            due_at = rounds.run_round(self._sleep(due_at))
         rounds.conclude()
 
-    def _sleep(self, until: float) -> None:
+    def _sleep(self, until: float) -> float:
+        """Returns how late the thread has woken."""
+        until = max(until, monotonic())
         try:
             while True:
                 self._due_at = until
@@ -67,6 +68,7 @@ class Reporter:
                 until = min(until, self._requests.get(timeout=timeout))
         except queue.Empty:
             self._due_at = math.inf
+        return monotonic() - until
 
 
 # Seconds between rounds with calls. The first is the agent's resolution of ages, and it expects news within the second.

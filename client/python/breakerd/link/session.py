@@ -43,6 +43,8 @@ from ..base.wire import (
     HELLO_LEN,
     HOLD,
     INTRODUCE,
+    LAG,
+    LAG_SINCE,
     LATE,
     LATE_SINCE,
     LOCATE,
@@ -101,6 +103,7 @@ from ..pool.slots import Ticket, borrowed
 from ..service import Service
 from ..wait.queues import Queues
 from .backlog import Backlog
+from .lag import LagMeter
 from .reporter import INTERVAL_MAX, INTERVAL_MIN, Reporter
 from .tallies import News, Tallies
 
@@ -157,6 +160,7 @@ class Session:
         self._line = line
         self._file = os.fstat(line.fileno())
         self._reporter = Reporter()
+        self._lag = LagMeter()
         self._service_name = service_name
         self._lock = threading.Lock()
         self._page: memoryview | None = None
@@ -197,6 +201,7 @@ class Session:
 
     def ask(self, service: Service, pick: int, wait: float, wait_us: int = 0) -> Answer:
         """Requests a permit, with `wait_us` as an attempt. Raises `TimeoutError` after a silence of `wait` seconds."""
+        self._lag.note_caller()
         acquire = _Acquire(service, pick, wait_us)
         self._acquires[acquire] = True
         try:
@@ -291,6 +296,7 @@ class Session:
         if slot is None or slot.words is not self._page or slot.live_word() is None:
             return None
         self.poll()
+        self._lag.note_caller()
         tally = Tally(service, self, slot)
         service.asked_on = self
         service.place(tally)
@@ -374,6 +380,7 @@ class Session:
 
     def note_calls(self, path: str) -> None:
         """Has the reporting thread visit a service that was quiet."""
+        self._lag.note_caller()
         self._tallies.stir(path)
         self._reporter.wake_soon()
 
@@ -664,10 +671,12 @@ class Session:
         if before is not None:
             before.leave()
 
-    def run_round(self) -> float:
+    def run_round(self, delay: float) -> float:
         """Sends what is due, and reads what has arrived. Returns when the reporting thread must do so again."""
         due_at = monotonic() + INTERVAL_MAX
         with suppress(*TROUBLE), self._speaking(DEADLINE_MAX):
+            if self._version >= LAG_SINCE and (lag := self._lag.measure(delay)):
+                self._send_frame(LAG + pack("n", int(lag * 1e6)))
             self._adopt_resumed()
             if self._tallies.are_sole_holders(holders(self._client)):
                 # That finalizes the client.
@@ -690,7 +699,7 @@ class Session:
         return due_at
 
     def _next_round(self, *, awaits_limits: bool) -> float:
-        if awaits_limits or self._out:
+        if awaits_limits or self._out or self._lag.is_measuring():
             pause = INTERVAL_MIN
         elif self._owed:
             pause = INTERVAL_MAX
