@@ -6,7 +6,6 @@ import { Socket } from "node:net";
 import { AgentSockets } from "./balance/sockets";
 import { hasMethod } from "./base/shape";
 import { setImmediate } from "./base/timers";
-import { waitForPermit } from "./call/limit";
 import { announceRejection } from "./call/permit";
 import type { Client } from "./client";
 import { isQueued } from "./http/agent-queue";
@@ -82,7 +81,7 @@ export function guardAgent<A extends Agent>(client: Client, agent: A, options: A
     };
     try {
       const acquiring = continued ? undefined : permit.acquire(permit.waitMs > 0 ? exchange.signal : undefined);
-      if (acquiring) waitForPermit(permit, acquiring, exchange.signal).then(send).catch(fail);
+      if (acquiring) exchange.untilDestroyed(acquiring).then(send).catch(fail);
       else send();
     } catch (error) {
       if (error instanceof RejectedError) fail(error);

@@ -35,6 +35,7 @@ export class Exchange {
   private respondedAt = 0;
   private stream: StreamWatch | undefined;
   private waiting: AbortController | undefined;
+  private endWait: ((reason: Error) => void) | undefined;
   private timer: NodeJS.Timeout | undefined;
   private checkTimer: NodeJS.Timeout | undefined;
   /** Whether the socket's own timeout has passed since its latest data. */
@@ -50,16 +51,25 @@ export class Exchange {
     this.flow = new Flow(permit);
   }
 
-  /** Is aborted when the caller destroys the request. It is costly, so only a call that waits has one. */
+  /** Is aborted when the caller destroys the request. It is costly, so only a call with a `waitMs` has one. */
   get signal(): AbortSignal {
-    if (!this.waiting) watchSocketless(this.request, this.onDestroyed.bind(this));
     return (this.waiting ??= new AbortController()).signal;
+  }
+
+  /** Settles like the request for a permit, or rejects when the caller destroys the request. */
+  untilDestroyed(acquiring: Promise<void>): Promise<void> {
+    watchSocketless(this.request, this.onDestroyed.bind(this));
+    return new Promise((resolve, reject) => {
+      this.endWait = reject;
+      acquiring.then(resolve, reject);
+    });
   }
 
   /** Starts to follow a request that has its permit. */
   begin(): void {
     const { request } = this;
     this.hasBegun = true;
+    this.endWait = undefined;
     request.on("socket", this.onSocket.bind(this)).on(errorMonitor, this.onError.bind(this));
     request.prependListener("close", this.onClose.bind(this));
     beforeResponse(request, this.onResponse.bind(this));
@@ -75,6 +85,7 @@ export class Exchange {
 
   private onDestroyed(): void {
     this.waiting?.abort();
+    this.endWait?.(new Error("the request was destroyed"));
     this.cancel(undefined);
   }
 

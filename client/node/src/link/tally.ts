@@ -175,7 +175,9 @@ export class Tally implements Ledger {
       tookMs,
     );
     this.outbox.append({ service: this.name, outcome: reported, calls: 1, isPermit: terms.isPermit, line });
-    if (terms.isPermit || isFailure(outcome) || result === "abandoned") this.outbox.sendSoon();
+    // A burst at a process's start gets many permits, although no call will wait for them.
+    const isAwaited = terms.isPermit && !(result === "success" && this.decision?.allowsAll);
+    if (isAwaited || isFailure(outcome) || result === "abandoned") this.outbox.sendSoon();
     return reported;
   }
 
