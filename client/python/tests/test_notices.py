@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 import os
-import queue
 import subprocess
 import sys
+import threading
 import time
 from unittest import mock
 
@@ -88,13 +88,14 @@ class Quiet(Stage):
 
     def test_an_idle_process_never_wakes_up(self) -> None:
         waits: list[float | None] = []
+        lock = threading.Lock()
 
-        class Recording(queue.SimpleQueue):  # type: ignore[type-arg]
-            def get(self, block: bool = True, timeout: float | None = None) -> float:
-                waits.append(timeout)
-                return super().get(block, timeout)
+        def acquire(timeout: float = -1) -> bool:
+            waits.append(None if timeout < 0 else timeout)
+            return lock.acquire(timeout=timeout)
 
-        with mock.patch.object(reporter.queue, "SimpleQueue", Recording), mock.patch.object(page, "IDLE_MAX", 0.02):
+        recording = mock.Mock(Lock=lambda: mock.Mock(acquire=acquire, release=lock.release))
+        with mock.patch.object(reporter, "threading", recording), mock.patch.object(page, "IDLE_MAX", 0.02):
             agent = self.agent()
             client = self.client(agent)
             service = client.service("payments")

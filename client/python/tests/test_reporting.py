@@ -1,5 +1,6 @@
 """The work of the reporting thread follows the calls, not the clock or the number of names. These tests count that work."""
 
+import itertools
 import math
 import time
 import unittest
@@ -200,3 +201,19 @@ class WaitQueues(Clocked):
         self.assertEqual((len(waiting.reports(is_urgent=False)), visited), (1, [lanes[7].queue]))
         self.now += queues.REPORT_INTERVAL
         self.assertEqual((waiting.reports(is_urgent=False), waiting.due_at()), ([], math.inf))
+
+
+class Waking(unittest.TestCase):
+    def test_a_round_that_is_due_within_a_microsecond_is_never_missed(self):
+        thread, rounds, left = reporter.Reporter(), mock.Mock(is_over=False), iter(range(10_000, -1, -1))
+
+        def run_round(_delay):
+            rounds.is_over = next(left) == 0
+            thread.wake_within(3_600)
+            return reporter.monotonic() + 3.5e-7
+
+        rounds.run_round = run_round
+        with mock.patch.object(reporter, "monotonic", itertools.count(0, 1e-7).__next__):
+            thread.start(rounds)
+            thread.wake()
+            wait_for("all rounds", lambda: rounds.conclude.called)

@@ -7,11 +7,13 @@ the thread only if it would sleep for too long. A caller must record its news fi
 from __future__ import annotations
 
 import math
-import queue
+import threading
+from contextlib import suppress
 from time import monotonic
 from typing import Protocol
 
 from ..base import forks
+from ..call.page import taken
 
 
 class Rounds(Protocol):
@@ -24,13 +26,15 @@ class Rounds(Protocol):
 
 
 class Reporter:
-    """That of one connection. Waking it takes no lock, so a finalizer may do that."""
+    """That of one connection. Waking it never blocks, so a finalizer may do that."""
 
     def __init__(self) -> None:
         self.is_running = False
         self._due_at = math.inf  # Of the next round. It is infinite during a round.
-        # The times by which callers need a round. `SimpleQueue.put` is the only reentrant way to wake a thread.
-        self._requests: queue.SimpleQueue[float] = queue.SimpleQueue()
+        self._requests: list[float] = []  # The times by which callers need a round.
+        # Releasing it wakes the thread. An `Event` is not reentrant, and `SimpleQueue.get` can overlook a short timeout.
+        self._bell = threading.Lock()
+        self._bell.acquire()
 
     def start(self, rounds: Rounds) -> bool:
         """Starts the thread if needed, and returns whether it runs."""
@@ -45,7 +49,9 @@ class Reporter:
         """Has a round begin within this time."""
         due_at = monotonic() + seconds
         if due_at < self._due_at and self.is_running:
-            self._requests.put(due_at)
+            self._requests.append(due_at)
+            with suppress(RuntimeError):  # Another caller has released it.
+                self._bell.release()
 
     def wake_soon(self) -> None:
         """Leaves news to the next round, or has one begin shortly if the thread is idle."""
@@ -61,14 +67,12 @@ class Reporter:
     def _sleep(self, until: float) -> float:
         """Returns how late the thread has woken."""
         until = max(until, monotonic())
-        try:
-            while True:
-                self._due_at = until
-                timeout = None if until == math.inf else max(until - monotonic(), 0)
-                until = min(until, self._requests.get(timeout=timeout))
-        except queue.Empty:
-            self._due_at = math.inf
-        return monotonic() - until
+        while True:
+            self._due_at = until = min((until, *taken(self._requests)))
+            if (left := until - monotonic()) <= 0:
+                self._due_at = math.inf
+                return -left
+            self._bell.acquire(timeout=-1 if left == math.inf else left)
 
 
 # Seconds between rounds with calls. The first is the agent's resolution of ages, and it expects news within the second.
