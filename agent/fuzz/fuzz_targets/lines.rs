@@ -25,6 +25,7 @@ fn check(reply: &str) -> Option<&str> {
         ("rejected", 8)
         | ("fallback", 7)
         | ("weight", 6)
+        | ("out" | "test", 3)
         | ("weights", 5)
         | ("limits", 4 | 7)
         | ("forget" | "error" | "heartbeat", 2)

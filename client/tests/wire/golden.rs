@@ -169,6 +169,7 @@ fn frames_of_waiting_calls_keep_their_bytes() {
             is_late: true,
             has_saved: false,
         }),
+        WaitMessage::Lag { delay_us: 300 },
     ];
     let goldens = bytes_of(concat!(include_str!("../golden/waiting.txt"), include_str!("../golden/holds.txt")));
     for (message, golden) in messages.into_iter().zip(goldens) {

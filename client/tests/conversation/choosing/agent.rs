@@ -92,6 +92,7 @@ impl WeighingAgent {
             WaitMessage::Testing { instance, .. } => self.hear(format!("testing {instance}")),
             WaitMessage::Report(_)
             | WaitMessage::Lookup(_)
+            | WaitMessage::Lag { .. }
             | WaitMessage::Hold { .. }
             | WaitMessage::Release { .. }
             | WaitMessage::SecondAttempt(_)
