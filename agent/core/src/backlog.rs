@@ -279,7 +279,7 @@ impl Backlog {
                 return;
             }
         }
-        let may_have_queued = around.guards.queues && took >= self.allowance(now, around);
+        let may_have_queued = around.guards.queues && self.allowance(now, around).is_zero();
         if let Some(misses) = self.baseline.misses().filter(|misses| may_have_queued && took >= misses.hits.faster_than)
         {
             if took <= misses.latency.median {

@@ -1,8 +1,9 @@
 //! How much of its calls' time a caller that is short of CPU may have lost by itself.
 //!
 //! Its library reports each time that its own scheduler was late. A call needs many turns of that scheduler, so it can
-//! take many such delays even if the service answers at once. The *allowance* is taken off the ages of its calls, and a
-//! latency within it shows no queue.
+//! take many such delays even if the service answers at once. The *allowance* is taken off the ages of its calls. While
+//! it lasts, no latency shows a queue at the service: many threads that share little CPU time take far longer than
+//! their scheduler's delays.
 //!
 //! Delays add to the allowance, and time uses it up. So it grows only while the caller is late for over a third of the
 //! time, and a single pause has little effect. It has a bound in proportion to the delays, so that a hang still shows.
