@@ -27,6 +27,7 @@ CASES = [*healthy.cases(), *sick.cases(), *streams.cases(), *broken.cases(), *bu
 RUN_TIMEOUT = 180  # Seconds, twice the longest case.
 START_INTERVAL = 0.25  # Seconds, between the cases that mostly wait. Together, their handshakes would delay the other cases.
 
+OWN_CALLER_JOBS = 3  # With more, a throttled caller would get far less than its tenth of a core.
 # The gate has each adapter once, and each kind of case and each value of the sick cases' dimensions.
 GATE_ADAPTERS = ["requests", "httpx-async", "aiohttp", "fetch-26", "agent-20", "go", "okhttp-4", "apache-5.2", "reqwest"]
 GATE_CASES = [
@@ -118,8 +119,9 @@ async def run_all(stage: Stage, runs: list[Run], rows: list[known.Row], jobs: in
             f"{run}: {each}: {details}" for each in known.differences(rows, run.case.name, run.adapter.name, result)
         )
 
-    for has_own_caller in (False, True):
-        await asyncio.gather(*(check(run) for run in runs if run.case.has_own_caller == has_own_caller))
+    await asyncio.gather(*(check(run) for run in runs if not run.case.has_own_caller))
+    room = asyncio.Semaphore(min(jobs, OWN_CALLER_JOBS))
+    await asyncio.gather(*(check(run) for run in runs if run.case.has_own_caller))
     print(", ".join(f"{result.value}: {results[result]}" for result in Result))
     return differences
 
