@@ -18,7 +18,7 @@ use self::pool::Shape;
 pub(crate) use self::queues::RefusedBy;
 use self::queues::WaitQueues;
 pub(crate) use self::shared::{Fate, Group, Member, SharedPools};
-use crate::core::backlog::{CallSource, Lag, PoolUpdate, PoolUse};
+use crate::core::backlog::{CallSource, Delays, PoolUpdate, PoolUse};
 use crate::core::time::MonoTime;
 use crate::mail::ConnectionId;
 
@@ -31,7 +31,7 @@ pub(crate) struct WorkerPools {
     sweep_at: MonoTime,
     /// The connections whose calls can wait for overdue ones.
     can_wait: BTreeSet<ConnectionId>,
-    lags: BTreeMap<ConnectionId, Lag>,
+    lags: BTreeMap<ConnectionId, Delays>,
     memory: Memory,
     pub(crate) shared: SharedPools,
     pub(crate) queues: WaitQueues,
@@ -134,14 +134,14 @@ impl WorkerPools {
             knows_pool: pool.is_some_and(|pool| !pool.is_nominal()),
             can_wait: self.can_wait.contains(&connection) && !pool.is_some_and(|pool| pool.is_for_tasks),
             rides_out: pool.map_or(Duration::ZERO, |pool| pool.rides_out),
-            lag: self.lags.get(&connection).copied().unwrap_or_default(),
+            lag: self.lags.get(&connection).map(Delays::lag).unwrap_or_default(),
             ..CallSource::default()
         }
     }
 
     /// Records that a connection's process has run late by `delay`.
     pub(crate) fn record_lag(&mut self, now: MonoTime, connection: ConnectionId, delay: Duration) {
-        self.lags.entry(connection).or_default().record(now, delay);
+        self.lags.entry(connection).or_insert_with(|| Delays::new(connection.0)).record(now, delay);
     }
 
     pub(crate) fn usage(&self, member: Member, service: &str) -> PoolUse {

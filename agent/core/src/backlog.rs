@@ -27,7 +27,7 @@ use super::recovery::ramp::OverloadEntry;
 use super::time::MonoTime;
 use activity::Activity;
 use ages::{Ages, count, since};
-pub use lag::Lag;
+pub use lag::{Delays, Lag};
 use limit::{Limit, Pile};
 use long_calls::LongCalls;
 use pool::Pool;
@@ -165,7 +165,7 @@ impl Backlog {
 
     /// Records a client's counts.
     pub fn track(&mut self, now: MonoTime, change: InFlightChange, child: u32) {
-        self.lag = self.lag.max(change.source.lag);
+        self.lag.merge(now, change.source.lag);
         if change.began > 0 || change.ended > 0 {
             self.end_undated();
         }

@@ -132,7 +132,7 @@ impl Backlog {
     /// Records where a call comes from.
     #[inline]
     pub fn record_source(&mut self, now: MonoTime, source: CallSource) {
-        self.lag = self.lag.max(source.lag);
+        self.lag.merge(now, source.lag);
         self.waiting.record_source(now + ASSUMED_FOR, source);
         if let Some(from) = self.pool.known_from.as_mut().filter(|_| !source.knows_pool) {
             *from = now + ASSUMED_FOR;

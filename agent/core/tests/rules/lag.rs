@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use breaker_core::backlog::{CallSource, InFlightChange, Lag};
+use breaker_core::backlog::{CallSource, Delays, InFlightChange};
 use breaker_core::outcome::{Call, Outcome};
 use breaker_core::policy::Policy;
 
@@ -12,7 +12,7 @@ use crate::support::{S, Stand};
 /// An event loop whose calls all need the same number of turns.
 struct Caller {
     stand: Stand,
-    lag: Lag,
+    delays: Delays,
     /// The milliseconds for which each turn's calls have been in flight, the oldest first.
     ages: VecDeque<u64>,
 }
@@ -21,18 +21,18 @@ const CALLS_PER_TURN: u32 = 5;
 
 impl Caller {
     fn warmed_up() -> Self {
-        let mut caller = Self { stand: Stand::new(Policy::default()), lag: Lag::default(), ages: VecDeque::new() };
+        let mut caller = Self { stand: Stand::new(Policy::default()), delays: Delays::new(1), ages: VecDeque::new() };
         (0..600).for_each(|_| caller.turn(10, 0, 1));
         caller
     }
 
     /// A turn of `ms`, by `late_ms` of which the loop is late. It begins calls, and ends those of `turns` ago.
     fn turn(&mut self, ms: u64, late_ms: u64, turns: usize) {
-        self.lag.record(self.stand.wait_ms(ms).now, Duration::from_millis(late_ms));
+        self.delays.record(self.stand.wait_ms(ms).now, Duration::from_millis(late_ms));
         self.ages.iter_mut().for_each(|age| *age += ms);
         self.ages.push_back(0);
         let took = self.ages.drain(..self.ages.len().saturating_sub(turns)).collect::<Vec<_>>();
-        let source = CallSource { lag: self.lag, ..CallSource::default() };
+        let source = CallSource { lag: self.delays.lag(), ..CallSource::default() };
         let change = InFlightChange { began: CALLS_PER_TURN, ended: CALLS_PER_TURN * took.len() as u32, source };
         self.stand.context(|registry, context| {
             registry.track_in_flight(context, S, change);
@@ -80,5 +80,25 @@ fn a_hang_is_still_limited() {
             caller.is_restricted()
         });
         assert!(is_limited, "late by {late_ms} ms");
+    }
+}
+
+#[test]
+fn a_hang_after_heavy_work_is_limited_once_the_turns_are_short() {
+    let mut caller = Caller::warmed_up();
+    (0..60).for_each(|_| caller.turn(1_000, 990, 1));
+    let is_limited = (0..70).any(|_| {
+        caller.turn(100, 90, usize::MAX);
+        caller.is_restricted()
+    });
+    assert!(is_limited);
+}
+
+#[test]
+fn threads_that_share_little_cpu_time_are_no_queue() {
+    let mut caller = Caller::warmed_up();
+    for turn in 0..120 {
+        caller.turn(100, 90, 1 + turn / 4);
+        assert!(!caller.is_restricted(), "turn {turn}");
     }
 }
