@@ -1,4 +1,4 @@
-"""The case of a caller that is short of CPU. A healthy service must keep its calls, and a hang must still be limited."""
+"""The cases of a caller that is short of CPU. A healthy service must keep its calls, and a hang must still be limited."""
 
 import asyncio
 import time
@@ -9,10 +9,11 @@ from sick import within
 from trial import Case, Trial
 
 WORKERS, BODY, BUSY_SECONDS = 50, 1 << 18, 8
-RATE, HANG_SECONDS, WAITING_MAX = 15, 16, 160  # 240 calls begin during the hang.
+# 72 calls begin during the hang. Their handshakes must not use up the caller's time, even on a slow machine.
+RATE, STEADY_SECONDS, HANG_SECONDS, WAITING_MAX = 4, 3, 18, 56
 
 
-async def work_then_hang(trial: Trial) -> None:
+async def work_hard(trial: Trial) -> None:
     async def work(until: float) -> None:
         while time.monotonic() < until:
             await trial.call(timeout=60, size=BODY)
@@ -21,6 +22,16 @@ async def work_then_hang(trial: Trial) -> None:
     with trial.throttled():
         trial.phase, until = "busy", time.monotonic() + BUSY_SECONDS
         await asyncio.gather(*(work(until) for _ in range(WORKERS)))
+
+
+def loses_nothing(guarded: Trial, twin: Trial) -> Iterator[str]:
+    return within({"warm-up": 0, "busy": 0}, guarded, twin)
+
+
+async def hang(trial: Trial) -> None:
+    await trial.serial(60)
+    with trial.throttled():
+        await (await trial.start_steadily(RATE, STEADY_SECONDS, {"timeout": 60}))
         trial.phase, trial.most_waiting = "hang", 0
         for pod in trial.service.pods:
             trial.service.set_fault(pod, Fault.HANGS)
@@ -30,11 +41,12 @@ async def work_then_hang(trial: Trial) -> None:
     await hanging
 
 
-def limits_only_the_hang(guarded: Trial, twin: Trial) -> Iterator[str]:
-    yield from within({"warm-up": 0, "busy": 0}, guarded, twin)
+def limits_the_hang(guarded: Trial, twin: Trial) -> Iterator[str]:
+    yield from within({"warm-up": 0}, guarded, twin)
     if guarded.most_waiting > WAITING_MAX:
         yield f"{guarded.most_waiting} callers waited at once, against at most {WAITING_MAX}"
 
 
 def cases() -> Iterator[Case]:
-    yield Case("short-of-cpu", work_then_hang, limits_only_the_hang, has_own_caller=True)
+    yield Case("short-of-cpu/busy", work_hard, loses_nothing, has_own_caller=True)
+    yield Case("short-of-cpu/hang", hang, limits_the_hang, has_own_caller=True)

@@ -27,7 +27,7 @@ CASES = [*healthy.cases(), *sick.cases(), *streams.cases(), *broken.cases(), *bu
 RUN_TIMEOUT = 180  # Seconds, twice the longest case.
 START_INTERVAL = 0.25  # Seconds, between the cases that mostly wait. Together, their handshakes would delay the other cases.
 
-OWN_CALLER_JOBS = 3  # With more, a throttled caller would get far less than its tenth of a core.
+OWN_CALLER_JOBS = 4  # With more, a throttled caller would get far less than its tenth of a core.
 # The gate has each adapter once, and each kind of case and each value of the sick cases' dimensions.
 GATE_ADAPTERS = ["requests", "httpx-async", "aiohttp", "fetch-26", "agent-20", "go", "okhttp-4", "apache-5.2", "reqwest"]
 GATE_CASES = [
@@ -38,7 +38,7 @@ GATE_CASES = [
     *("sick-pod/hangs/four-addresses/overlapping/h2", "sick-pod/refuses/four-addresses/serial/h1"),
     *("sick-pod/silent/four-addresses/serial/h1", "hang-behind-a-small-pool/beside-*", "resets-under-load/one-shot/h1"),
     *("streams/slow-first-data/with-workers", "sick-streams/before-data/h1", "sick-streams/error-event/h1"),
-    *("broken-pod/repaired/*/h1", "broken-pod/removed", "short-of-cpu"),
+    *("broken-pod/repaired/*/h1", "broken-pod/removed", "short-of-cpu/*"),
 ]
 
 
