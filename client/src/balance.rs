@@ -44,8 +44,20 @@ impl Upstream {
     /// Its addresses are the instances of this service.
     #[must_use]
     pub fn new(now: Instant, service: &Service, name: &str) -> Self {
-        let (name, balancer) = (name.to_owned(), Arc::clone(service.balancer()));
+        Self::with_balancer(now, service.balancer(), name)
+    }
+
+    pub(crate) fn with_balancer(now: Instant, balancer: &Arc<Balancer>, name: &str) -> Self {
+        let (name, balancer) = (name.to_owned(), Arc::clone(balancer));
         Self { name, balancer, addresses: Vec::new(), retirement: Retirement::new(now), calls_since_test: 0 }
+    }
+
+    /// Makes its addresses the instances of another service.
+    #[cfg(feature = "balance")]
+    pub(crate) fn set_balancer(&mut self, balancer: &Arc<Balancer>) {
+        if !Arc::ptr_eq(&self.balancer, balancer) {
+            self.balancer = Arc::clone(balancer);
+        }
     }
 
     /// Counts a request, and returns the address that it should test on a connection of its own.
@@ -114,6 +126,12 @@ impl Connection {
     #[must_use]
     pub fn address(&self) -> &str {
         &self.address
+    }
+
+    /// For a pool of connections, whose address is known only later and can change.
+    #[cfg(feature = "balance")]
+    pub(crate) fn set_address(&mut self, address: String) {
+        self.address = address;
     }
 }
 

@@ -35,7 +35,7 @@ use crate::fast_path::liveness::Liveness;
 use crate::fast_path::owner::WeakClient;
 use crate::fast_path::page::MappedPage;
 use crate::fast_path::table::ServiceTable;
-use crate::instances::Balancers;
+use crate::instances::{Balancer, Balancers};
 use crate::listener::ListenerSlot;
 use crate::local_breaker::LocalBreaker;
 use crate::options::{DEADLINE_MAX, MeasuredBy, Options};
@@ -265,6 +265,10 @@ impl Client {
 
     pub(crate) fn balancers(&self) -> &Balancers {
         &self.shared.balancers
+    }
+
+    pub(crate) fn balancer_of<'e>(&self, entry: &'e ServiceEntry) -> &'e Arc<Balancer> {
+        entry.balancer.get_or_init(|| self.balancers().of(entry.path(), self.random().into()))
     }
 
     pub(crate) fn liveness(&self) -> &Liveness {

@@ -27,6 +27,7 @@
 //! | `http` | the module `classify`: HTTP and gRPC responses as outcomes |
 //! | `tower` | the module `layer`: a layer for hyper, axum and tonic |
 //! | `reqwest` | the module `middleware`: a middleware for reqwest |
+//! | `balance` | `BreakerMiddleware::balance`: a reqwest client that avoids sick instances |
 //! | `cli` (default) | the program `breakerctl`. Set `default-features = false` to build only the library |
 //!
 //! Each of these modules has an example. [`blocking`] is for threads without tokio, [`testing`] has a test double, and
@@ -37,7 +38,7 @@
 mod adapters;
 mod admin;
 mod agent_loss;
-#[cfg(feature = "_internal")]
+#[cfg(any(feature = "_internal", feature = "balance"))]
 #[doc(hidden)]
 pub mod balance;
 pub mod blocking;

@@ -12,7 +12,6 @@ class Adapter:
     name: str
     command: list[str]
     environment: dict[str, str] = field(default_factory=dict)
-    has_balance: bool = True
     has_tls: bool = True
 
 
@@ -37,5 +36,5 @@ def adapters(built: Path) -> list[Adapter]:
         java("apache-5.2", "apache", "oldest"),
         java("apache-5.6", "apache", "recent"),
         # The workspace builds reqwest without TLS, so it uses HTTP/2 with prior knowledge.
-        Adapter("reqwest", [f"{built}/rust"], has_balance=False, has_tls=False),
+        Adapter("reqwest", [f"{built}/rust"], has_tls=False),
     ]

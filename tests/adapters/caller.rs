@@ -10,13 +10,13 @@ use std::time::Duration;
 
 use axum::body::Bytes;
 use axum::http::Extensions;
-use breaker_client::middleware::{BreakerMiddleware, Never};
+use breaker_client::middleware::{BalancedClientBuilder, BreakerMiddleware, Never};
 use breaker_client::{CallError, Client};
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use http_body::Frame;
 use reqwest::{Body, Request, Response};
-use reqwest_middleware::{ClientBuilder, ClientWithMiddleware, Error, Next, Result};
+use reqwest_middleware::{ClientBuilder, ClientWithMiddleware, Error, Middleware, Next, Result};
 use reqwest_retry::policies::ExponentialBackoff;
 use reqwest_retry::{RetryError, RetryTransientMiddleware};
 
@@ -26,6 +26,7 @@ type Callers = Mutex<HashMap<String, Arc<Caller>>>;
 struct Caller {
     options: Options,
     plain: reqwest::Client,
+    balanced: Option<ClientWithMiddleware>,
     breaker: Option<Client>,
     unread: Mutex<Vec<Response>>,
 }
@@ -48,7 +49,7 @@ async fn obey(callers: Arc<Callers>, line: String) {
     let options: Options = options.map(|(name, value)| (name.to_owned(), value.to_owned())).collect();
     let callers = || callers.lock().expect("no command panics");
     let answer = match words[1] {
-        "open" if options.contains_key("pool") || options["mode"] == "balanced" => "unsupported".to_owned(),
+        "open" if options.contains_key("pool") => "unsupported".to_owned(),
         "open" => {
             callers().insert(words[0].to_owned(), Arc::new(Caller::open(options)));
             "ok".to_owned()
@@ -77,36 +78,59 @@ async fn obey(callers: Arc<Callers>, line: String) {
 
 impl Caller {
     fn open(options: Options) -> Self {
-        let plain = reqwest::Client::builder().no_proxy().pool_max_idle_per_host(100);
-        let plain = if number(&options, "http2") == Some(1) { plain.http2_prior_knowledge() } else { plain };
-        let plain = match number(&options, "silence") {
-            Some(silence) => plain.read_timeout(Duration::from_millis(silence)),
-            None => plain,
+        let (is_http2, silence) = (number(&options, "http2") == Some(1), number(&options, "silence"));
+        let configure = move |builder: reqwest::ClientBuilder| {
+            let builder = builder.no_proxy().pool_max_idle_per_host(100);
+            let builder = if is_http2 { builder.http2_prior_knowledge() } else { builder };
+            match silence {
+                Some(silence) => builder.read_timeout(Duration::from_millis(silence)),
+                None => builder,
+            }
         };
         let breaker = (options["mode"] != "plain").then(|| match number(&options, "workers") {
             Some(workers) => Client::connect_default().with_workers(workers),
             None => Client::connect_default(),
         });
-        Self { options, plain: plain.build().expect("the settings are valid"), breaker, unread: Mutex::default() }
+        let plain = configure(reqwest::Client::builder()).build().expect("the settings are valid");
+        let mut caller = Self { options, plain, balanced: None, breaker, unread: Mutex::default() };
+        caller.balanced = caller.guard().filter(|_| caller.options["mode"] == "balanced").map(|guard| {
+            let middlewares = [caller.retries(), caller.hook()].into_iter().flatten();
+            let builder = middlewares.fold(guard.balance(configure), BalancedClientBuilder::with_arc);
+            builder.build().expect("the settings are valid")
+        });
+        caller
     }
 
-    /// Guards the pool anew for each call, so `guard=each` changes nothing.
+    /// Guards the pool anew for each call, or clones the balanced client, so `guard=each` changes nothing.
     fn http(&self) -> ClientWithMiddleware {
-        let mut http = ClientBuilder::new(self.plain.clone());
-        if self.options.contains_key("retries") {
-            let policy = ExponentialBackoff::builder().retry_bounds(PAUSE, PAUSE).build_with_max_retries(2);
-            http = http.with(RetryTransientMiddleware::new_with_policy(policy));
-        }
-        http = match self.breaker.clone() {
-            Some(breaker) if self.options.contains_key("named") => {
-                http.with(BreakerMiddleware::new(breaker, |request| {
-                    request.url().query_pairs().find(|(name, _)| name == "service").expect("the query names it").1
-                }))
-            }
-            Some(breaker) => http.with(BreakerMiddleware::by_host(breaker)),
-            None => http,
-        };
-        if self.options.contains_key("hook") { http.with(intercept) } else { http }.build()
+        self.balanced.clone().unwrap_or_else(|| {
+            let middlewares = [self.retries(), self.guard().map(|guard| Arc::new(guard) as _), self.hook()];
+            middlewares
+                .into_iter()
+                .flatten()
+                .fold(ClientBuilder::new(self.plain.clone()), ClientBuilder::with_arc)
+                .build()
+        })
+    }
+
+    fn retries(&self) -> Option<Arc<dyn Middleware>> {
+        let policy = ExponentialBackoff::builder().retry_bounds(PAUSE, PAUSE).build_with_max_retries(2);
+        self.options.contains_key("retries").then(|| Arc::new(RetryTransientMiddleware::new_with_policy(policy)) as _)
+    }
+
+    fn guard(&self) -> Option<BreakerMiddleware> {
+        let breaker = self.breaker.clone()?;
+        Some(if self.options.contains_key("named") {
+            BreakerMiddleware::new(breaker, |request| {
+                request.url().query_pairs().find(|(name, _)| name == "service").expect("the query names it").1
+            })
+        } else {
+            BreakerMiddleware::by_host(breaker)
+        })
+    }
+
+    fn hook(&self) -> Option<Arc<dyn Middleware>> {
+        self.options.contains_key("hook").then(|| Arc::new(intercept) as _)
     }
 
     async fn call(&self, options: &Options) -> Result<String> {

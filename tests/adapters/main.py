@@ -59,9 +59,7 @@ def plan(arguments: argparse.Namespace, available: list[Adapter]) -> list[Run]:
     runs = []
     for case in CASES:
         for adapter in available:
-            modes = ["balanced"] if adapter.has_balance else []
-            if not modes or not (is_gate or case.needs_balance):
-                modes.append("guarded")
+            modes = ["balanced"] if is_gate or case.needs_balance else ["balanced", "guarded"]
             if known.matches(case.name, GATE_CASES if is_gate else arguments.cases) and known.matches(adapter.name, names):
                 runs += [Run(case, adapter, mode) for mode in modes]
     return runs
@@ -80,8 +78,6 @@ async def compare(stage: Stage, run: Run) -> tuple[Result, str]:
                 each.is_over = True
         return trial
 
-    if case.needs_balance and not run.adapter.has_balance:
-        return Result.CANNOT_RUN, ""
     trials = [asyncio.create_task(play(mode)) for mode in ([run.mode] if case.mostly_waits else [run.mode, "plain"])]
     try:
         played = await asyncio.wait_for(asyncio.gather(*trials), RUN_TIMEOUT)

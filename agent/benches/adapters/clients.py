@@ -42,6 +42,11 @@ def _java(_folder: Path) -> list[str]:
     return ["java", "-cp", f"{target / 'classes'}:{(target / 'classpath').read_text()}", "breakerd.bench.Loop"]
 
 
+def _rust(_folder: Path) -> list[str]:
+    _run("agent/benches/reqwest", "cargo", "build", "--quiet", "--release", "--target-dir=target")
+    return [str(ROOT / "agent/benches/reqwest/target/release/loop")]
+
+
 def _run(folder: str, *command: str) -> None:
     subprocess.run(command, cwd=ROOT / folder, stdout=sys.stderr, check=True)
 
@@ -55,4 +60,5 @@ CLIENTS = {
     "go": Client(_go, warm_up=2_000, batch=6_000),
     "okhttp": Client(_java, warm_up=60_000, batch=5_000),
     "apache": Client(_java, warm_up=60_000, batch=5_000),
+    "reqwest": Client(_rust, warm_up=2_000, batch=6_000),
 }

@@ -10,7 +10,7 @@ from contextlib import ExitStack
 from pathlib import Path
 
 from hosts import ROOT, InvalidRun, Site
-from measurement import CLIENTS, Measurement
+from measurement import CLIENTS, REQWEST, Measurement
 
 CLONE_NEWNS, CLONE_NEWNET = 0x20000, 0x40000000
 
@@ -46,6 +46,8 @@ def main() -> None:
     print(f"Running for two minutes. The logs and the agents' sockets are in {folder}.", flush=True)
     try:
         subprocess.run(["go", "build", "-o", folder, "./pod", "./caller"], cwd=ROOT / "client/go/bench", check=True)
+        if any(client.startswith("reqwest") for client in arguments.clients):
+            subprocess.run(["cargo", "build", "--release", "--target-dir=target"], cwd=REQWEST, check=True)
         isolate()
         with ExitStack() as cleanup:
             site = Site(folder, arguments.programs.resolve(), cleanup)

@@ -11,6 +11,7 @@ from hosts import DOMAIN, HOSTS, ROOT, InvalidRun, Site, wait_for
 from troubles import DURATION, TROUBLES, Deployment, Events
 
 PYTHON = [sys.executable, str(ROOT / "agent/benches/pods/caller.py")]
+REQWEST = ROOT / "agent/benches/reqwest"
 CLIENTS = {
     "go": ["GODEBUG=http2client=0", "./caller"],
     "go-http2": ["./caller"],
@@ -18,6 +19,8 @@ CLIENTS = {
     "httpx": [*PYTHON, "httpx"],
     "httpx-async-http2": PYTHON,
     "node": ["node", str(ROOT / "client/node/bench/caller.mjs")],
+    "reqwest": [str(REQWEST / "target/release/pods"), "http1"],
+    "reqwest-http2": [str(REQWEST / "target/release/pods"), "http2"],
 }
 # The agents of each variant, and the caller's argument.
 VARIANTS = {"plain": ("cluster", "plain"), "balance": ("cluster", "balance"), "no-gossip": ("no-gossip", "balance")}

@@ -76,7 +76,7 @@ enum BodyKind {
 }
 
 /// Wraps a response so that its call is reported when the body ends. `report` is the outcome according to the headers.
-pub(crate) fn guard<B>(answer: Response<B>, report: CallReport, held: HeldPermit) -> Response<GuardedBody<B>> {
+pub(crate) fn guard<B>(answer: Response<B>, report: CallReport, mut held: HeldPermit) -> Response<GuardedBody<B>> {
     let headers = answer.headers();
     // A failure is final, and so is a gRPC status in the headers.
     let is_over = report.outcome != Outcome::Success || grpc_status(headers).is_some();

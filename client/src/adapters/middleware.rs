@@ -13,6 +13,9 @@
 //! # }
 //! ```
 
+#[cfg(feature = "balance")]
+mod balanced;
+
 use std::borrow::Cow;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -25,6 +28,8 @@ use reqwest::{Body, Request, Response, ResponseBuilderExt};
 use reqwest_middleware::{Error, Middleware, Next, Result};
 use tokio::time::Instant;
 
+#[cfg(feature = "balance")]
+pub use self::balanced::BalancedClientBuilder;
 use super::body::{self, GuardedBody, NextFrame};
 use super::classify::{KeyOf, host_of, http_answer};
 use super::fault;
@@ -69,40 +74,56 @@ impl BreakerMiddleware {
     pub fn new(client: Client, key: impl for<'r> Fn(&'r Request) -> Cow<'r, str> + Send + Sync + 'static) -> Self {
         Self { client, key: Arc::new(key) }
     }
-}
 
-#[async_trait::async_trait]
-impl Middleware for BreakerMiddleware {
-    async fn handle(&self, mut request: Request, extensions: &mut Extensions, next: Next<'_>) -> Result<Response> {
-        let ours = Error::middleware::<CallError<Never>>;
+    async fn admit(&self, request: &Request) -> Result<HeldPermit> {
         if deadline::is_over() {
             return Err(ours(CallError::Timeout(Duration::ZERO)));
         }
-        let decided = self.client.hold(&(self.key)(&request));
+        let decided = self.client.hold(&(self.key)(request));
         let held = match decided {
             Ok(decided) => decided,
             Err(asking) => asking.await.map(HeldPermit::from),
         };
-        let held = held.map_err(|rejected| ours(CallError::Rejected(rejected)))?;
-        let held = follow_upload(&mut request, held);
-        let headers = request.headers();
-        let stream = body::accepts_stream(headers).then(|| body::stream_key(headers, request.url().path()));
-        let (held, stream) = ExpectedStream::begin(held, stream);
-        let (own, began) = (held.call_timeout(), Instant::now());
-        let ran = run_within(held, None, own, async { next.run(request, extensions).await }).await;
-        let (held, ended) = ran.map_err(|limit| ours(CallError::Timeout(limit)))?;
-        let report = classify(&ended, began);
-        if let Some(stream) = stream {
-            stream.end(report.outcome);
-        }
-        match ended {
-            Ok(answer) => Ok(guard(answer, report, held)),
-            Err(error) => {
-                held.report(report);
-                Err(error)
-            }
+        held.map_err(|rejected| ours(CallError::Rejected(rejected)))
+    }
+}
+
+#[async_trait::async_trait]
+impl Middleware for BreakerMiddleware {
+    async fn handle(&self, request: Request, extensions: &mut Extensions, next: Next<'_>) -> Result<Response> {
+        let held = self.admit(&request).await?;
+        send_guarded(held, request, |request| next.run(request, extensions)).await
+    }
+}
+
+/// Sends a request within its time limits, and reports the call when its response has ended.
+async fn send_guarded<F: Future<Output = Result<Response>>>(
+    held: HeldPermit,
+    mut request: Request,
+    send: impl FnOnce(Request) -> F,
+) -> Result<Response> {
+    let held = follow_upload(&mut request, held);
+    let headers = request.headers();
+    let stream = body::accepts_stream(headers).then(|| body::stream_key(headers, request.url().path()));
+    let (held, stream) = ExpectedStream::begin(held, stream);
+    let (own, began) = (held.call_timeout(), Instant::now());
+    let ran = run_within(held, None, own, async { send(request).await }).await;
+    let (held, ended) = ran.map_err(|limit| ours(CallError::Timeout(limit)))?;
+    let report = classify(&ended, began);
+    if let Some(stream) = stream {
+        stream.end(report.outcome);
+    }
+    match ended {
+        Ok(answer) => Ok(guard(answer, report, held)),
+        Err(error) => {
+            held.report(report);
+            Err(error)
         }
     }
+}
+
+fn ours(error: CallError<Never>) -> Error {
+    Error::middleware(error)
 }
 
 /// Wraps a streamed request body. One in memory stays as it is, because redirects and retries must clone it.

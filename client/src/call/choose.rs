@@ -88,8 +88,7 @@ impl Service {
     }
 
     pub(crate) fn balancer(&self) -> &Arc<Balancer> {
-        let (client, entry) = (self.client(), self.entry());
-        entry.balancer.get_or_init(|| client.balancers().of(entry.path(), client.random().into()))
+        self.client().balancer_of(self.entry())
     }
 
     async fn attempt_among<'i, S: AsRef<str>, T, E, F: Future<Output = Result<T, E>>>(

@@ -46,6 +46,12 @@ impl ChosenCall {
         }
     }
 
+    /// Keeps it from becoming overdue, because it now waits for its caller.
+    #[cfg(feature = "balance")]
+    pub(crate) fn stop_timing(&self) {
+        self.0.balancer.update(|table| table.stop_timing(&self.0.picked));
+    }
+
     pub(crate) fn picked(&self) -> &Picked {
         &self.0.picked
     }

@@ -1,6 +1,6 @@
 //! One service's instances in this process: their calls in flight and failures, and each step of a choice.
 
-#[cfg(feature = "_internal")]
+#[cfg(any(feature = "_internal", feature = "balance"))]
 mod addresses;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -97,6 +97,8 @@ pub(crate) struct Table {
     failures: RecentFailures,
     /// The calls in flight that are not overdue, in the order of their starts.
     on_time: BTreeMap<u64, (Instant, Name)>,
+    /// The calls that were on time when they stopped waiting for their instance.
+    untimed: BTreeSet<u64>,
     calls: u64,
     unsent: Unsent,
     notes: Notes,
@@ -119,6 +121,7 @@ impl Table {
             next_sweep: now + SWEEP_INTERVAL,
             failures: RecentFailures::default(),
             on_time: BTreeMap::new(),
+            untimed: BTreeSet::new(),
             calls: 0,
             unsent: Unsent::default(),
             notes: Notes::default(),
@@ -275,13 +278,18 @@ impl Table {
         self.watch();
     }
 
+    #[cfg(feature = "balance")]
+    pub(super) fn stop_timing(&mut self, picked: &Picked) {
+        self.untimed.extend(picked.started.map(|(_, number)| number).filter(|it| self.on_time.remove(it).is_some()));
+    }
+
     /// Records an outcome. The first one ends the call's time in flight.
     pub(super) fn record(&mut self, now: Instant, picked: &Picked, call: &CallReport, is_first: bool) {
         let mut untracked = Instance { in_flight: 1, ..Instance::default() };
         let instance = self.instances.get_mut(&picked.name).filter(|_| picked.is_tracked).unwrap_or(&mut untracked);
         instance.in_flight -= u32::from(is_first);
         let Some((began, number)) = picked.started else { return };
-        let was_overdue = is_first && self.on_time.remove(&number).is_none();
+        let was_overdue = is_first && self.on_time.remove(&number).is_none() && !self.untimed.remove(&number);
         match call.outcome {
             Outcome::Cancelled => return,
             // That is how an outer timeout ends a call.

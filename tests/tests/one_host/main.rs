@@ -6,6 +6,7 @@
 mod access_logs;
 mod advice;
 mod answers;
+mod balanced_client;
 mod blocking;
 mod busy;
 mod checks;

@@ -112,11 +112,9 @@ impl HeldPermit {
     }
 
     /// Tells the request scope that a successful response has begun. Its next call may precede the body's end.
-    pub(crate) fn responded(&self) {
-        if let Self::Boxed(permit) = self
-            && let Some(request) = permit.request()
-        {
-            request.record(permit.entry(), &CallReport::success());
+    pub(crate) fn responded(&mut self) {
+        if let Self::Boxed(permit) = self {
+            permit.record_response();
         }
     }
 

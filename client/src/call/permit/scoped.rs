@@ -24,7 +24,7 @@ impl Permit<'_> {
         }
     }
 
-    #[cfg(any(feature = "reqwest", feature = "tower"))]
+    #[cfg(feature = "tower")]
     pub(crate) fn request(&self) -> Option<&RequestScope> {
         let PermitKind::Boxed(boxed) = &self.0 else { return None };
         boxed.get()?.request.as_ref()

@@ -41,6 +41,15 @@ impl Permit<'static> {
         guards
     }
 
+    /// Gives the request scope its progress. Unlike `record_progress`, it keeps the scope for the report.
+    pub(super) fn record_response(&mut self) {
+        self.visit(&mut |permit| {
+            if let Some(request) = &permit.request {
+                request.record(&permit.entry, &CallReport::success());
+            }
+        });
+    }
+
     /// Gives the request scope its progress now, instead of with the report.
     pub(super) fn record_progress(&mut self) {
         self.visit(&mut |permit| {
