@@ -149,9 +149,9 @@ fn no_instance_is_out_in_shadow_mode_or_while_its_service_is_open() {
     assert!(marks(&mut stand, &client).is_empty());
     let (mut stand, client) = with_instance_out("");
     stand.chosen(&client, "b", "failure", 1);
-    // A single burst of failures is tolerated.
+    // After steady traffic, quick failures are tolerated for 5 s.
     let has_opened = (0..20).any(|_| {
-        stand.pass(SECOND / 10);
+        stand.pass(SECOND / 2);
         stand.chosen(&client, "a", "failure", 3);
         stand.driver.engine.services().view(S).unwrap().state() == StateKind::Open
     });
