@@ -7,8 +7,6 @@ import functools
 import logging
 import os
 import random
-import socket
-import struct
 import sys
 import threading
 import time
@@ -20,7 +18,7 @@ from time import monotonic, monotonic_ns
 from typing import TypeVar
 
 from .balance.upstreams import Upstreams
-from .base import forks, loops, mistakes
+from .base import forks, loops, mistakes, system
 from .base.names import SERVICES_MAX, checked, is_well_formed
 from .base.wire import (
     BUSY,
@@ -156,7 +154,7 @@ class Client:
         self._accounts = Accounts(sizes.explicit(workers), has_local_breaker=bool(local_breaker))
         servers.watch_celery()
         named = os.environ.get("BREAKERD_SOCKET") if path is None else os.fspath(path)
-        self._places = [(named, False)] if named else _default_places()
+        self._places = [(named, False)] if named else system.default_places()
         self._is_named = bool(named)
         self._deadline = deadline
         self._namespace = os.environ.get("BREAKERD_NAMESPACE", "") if namespace is None else namespace
@@ -696,7 +694,7 @@ class Client:
             self._attempted_at = monotonic()
             self._count(connects=1)
             hello = hello_in(self._namespace)
-            line, on_answer = _connect(self._places), self._local.discard if self._local else lambda: None
+            line, on_answer = system.connect(self._places), self._local.discard if self._local else lambda: None
             self._session = Session(
                 line,
                 _weakly(self._count),
@@ -798,53 +796,6 @@ def _has_waited(seconds: float) -> bool:
         return False
     time.sleep(seconds)
     return True
-
-
-def _default_places() -> list[tuple[str, bool]]:
-    """Returns the default socket paths, each with whether another user could create it first."""
-    runtime = os.environ.get("XDG_RUNTIME_DIR", "")
-    own = ["/run/breakerd/agent.sock"] + [f"{runtime}/breakerd/agent.sock"] * os.path.isabs(runtime)
-    shared = f"{os.environ.get('TMPDIR', '/tmp')}/breakerd-{os.geteuid()}/agent.sock"
-    return [*((path, False) for path in own), (shared, True)]
-
-
-def _connect(places: list[tuple[str, bool]]) -> socket.socket:
-    """Connects to the first path that has a trusted listener. Never blocks."""
-    failures: list[str] = []
-    kind: type[OSError] = ConnectionError
-    for path, is_shared in places:
-        line = socket.socket(socket.AF_UNIX)
-        try:
-            line.setblocking(False)
-            line.connect(path)
-            _, owner, _ = struct.unpack("3i", line.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, 12))
-            if is_shared and owner not in (0, os.geteuid()):
-                raise ConnectionError(f"its agent runs as uid {owner}, which is neither this user nor root")
-            if is_shared and owner and not _is_ours(os.path.dirname(path)):
-                raise ConnectionError("its directory belongs to another user")
-            return line
-        except OSError as error:
-            line.close()
-            failures.append(f"{path} ({error})")
-            if isinstance(error, PermissionError):
-                kind = PermissionError
-    raise kind(", ".join(failures))
-
-
-def _is_ours(directory: str) -> bool:
-    """Returns whether this user owns the directory, which the uid alone does not prove.
-
-    A user namespace shows all unmapped users under one uid, which may equal ours. But only the real owner and root can
-    open with `O_NOATIME`, and root's uid is unambiguous.
-    """
-    try:
-        file = os.open(directory, os.O_DIRECTORY | os.O_NOFOLLOW | os.O_NOATIME)
-    except OSError:
-        return False
-    try:
-        return os.fstat(file).st_uid == os.geteuid()
-    finally:
-        os.close(file)
 
 
 def _close_all() -> None:
