@@ -741,7 +741,9 @@ class Client:
         if place in _warned or not (is_barred or is_missed or self._unguarded_in_a_row >= UNGUARDED_MAX):
             return
         _warned.add(place)
-        if is_barred:
+        if not system.IS_LINUX:
+            advice = "the agent needs Linux"
+        elif is_barred:
             advice = "grant access with a group in `socket.owner`, or `socket.mode`, in the agent's configuration"
         elif is_full:
             advice = "use one client per process, and look for a program that leaks connections"

@@ -12,13 +12,12 @@ while it waits for a native thread to start a program.
 
 from __future__ import annotations
 
-import mmap
 import os
 import sys
 import threading
 from collections.abc import Callable
 
-MADV_WIPEONFORK = 18  # Linux 4.14. The `mmap` module does not name it.
+from . import system
 
 
 class _ProcessIdFlag:
@@ -72,15 +71,6 @@ def _is_uwsgi_master() -> bool:
     return uwsgi() is not None and not any(getattr(uwsgi(), role, int)() for role in ("worker_id", "mule_id"))
 
 
-def _flag() -> mmap.mmap | _ProcessIdFlag:
-    try:
-        memory = mmap.mmap(-1, mmap.PAGESIZE, mmap.MAP_PRIVATE)
-        memory.madvise(MADV_WIPEONFORK)
-    except OSError:
-        return _ProcessIdFlag()
-    return memory
-
-
 def _after_python_fork() -> None:
     global _threaded_process
     _threaded_process = None
@@ -89,9 +79,9 @@ def _after_python_fork() -> None:
     check()
 
 
-unforked = _flag()
+unforked = system.memory_wiped_by_forks() or _ProcessIdFlag()
 unforked[0] = 1
 _threaded_process: int | None = None  # The process whose background threads have used this GIL.
 _resets: list[Callable[[], None]] = []
 _children: dict[int, tuple[threading.RLock, list[Callable[[], None]]]] = {}
-os.register_at_fork(after_in_child=_after_python_fork)
+system.after_fork(_after_python_fork)

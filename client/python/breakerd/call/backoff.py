@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-import socket
 from collections.abc import Iterator
-from contextlib import ExitStack, contextmanager, suppress
+from contextlib import ExitStack, contextmanager
 
+from ..base import system
 from ..pool.pool import QUEUED, Worker, lock
 from ..pool.reserve import SHARE, USUALLY
 from ..pool.sizes import Size
@@ -49,14 +49,8 @@ def _has_room(worker: Worker) -> bool:
 
 
 def _take_place(size: Size, stack: ExitStack) -> bool:
-    """Applies it to a shared pool. A place is an abstract socket address, which the kernel frees if the process is killed."""
-    with suppress(OSError):
-        holder = stack.enter_context(socket.socket(socket.AF_UNIX))
-        for place in range(min(size.workers * SHARE // (SHARE + 1), PLACES_MAX)):
-            with suppress(OSError):
-                holder.bind(f"\0breakerd-backoff-{size.group}-{place}")
-                return True
-    return False
+    """Applies it to a shared pool."""
+    return system.take_place(f"breakerd-backoff-{size.group}", min(size.workers * SHARE // (SHARE + 1), PLACES_MAX), stack)
 
 
 PLACES_MAX = 256  # Each costs a system call.

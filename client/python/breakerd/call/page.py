@@ -11,7 +11,6 @@ without a report is therefore released automatically.
 
 from __future__ import annotations
 
-import fcntl
 import itertools
 import mmap
 import os
@@ -23,6 +22,7 @@ from collections.abc import Callable, Iterator
 from time import monotonic, monotonic_ns
 from typing import TYPE_CHECKING, NamedTuple, Protocol, TypeVar, cast
 
+from ..base import system
 from ..base.wire import CALL_US_MAX, LATE, Answer
 from ..outcome.results import ABANDONED, CANCELLED, FAILURE, IGNORED, SERVICE, SUCCESS, TIMEOUT
 from ..permit import IN_FLIGHT, Call, Permit, Target, enclosing, set_enclosing
@@ -481,8 +481,7 @@ def open_page(file: int) -> memoryview | None:
     try:
         size = os.fstat(file).st_size
         # Reading a mapping whose file has shrunk would kill this process.
-        is_steady = fcntl.fcntl(file, F_GET_SEALS) & F_SEAL_SHRINK
-        if not is_steady or not 8 * PAGE_HEADER <= size <= PAGE_MAX:
+        if not system.cannot_shrink(file) or not 8 * PAGE_HEADER <= size <= PAGE_MAX:
             return None
         words = memoryview(mmap.mmap(file, size, mmap.MAP_SHARED, mmap.PROT_READ)).cast("Q")
         return words if (words[0], words[1]) == (PAGE_MAGIC, PAGE_VERSION) else None
@@ -526,8 +525,6 @@ def seconds_until(words: memoryview, index: int) -> float | None:
 PAGE_MAGIC, PAGE_VERSION = int.from_bytes(b"BRKDPAGE", "little"), 1
 PAGE_BEAT, PAGE_CLOCK, PAGE_FEATURES, PAGE_RESTRICTS, PAGE_HEADER, PLACE_WORDS, PAGE_MAX = 3, 4, 5, 6, 8, 2, 262_208
 FEATURE_PURPOSE = 1
-# Linux defines these on all architectures, but `fcntl` lacks them if Python was built with old headers, as by conda.
-F_GET_SEALS, F_SEAL_SHRINK = 1034, 2
 SHARE, PERMIT, NO_RETRY = (1 << 20) - 1, 1 << 20, 1 << 21
 STATE_AT, EVIDENCE_AT, GENERATION_AT, PURPOSE_AT, TENANT_AT = 22, 25, 27, 38, 40
 TRACKING, PROBE = 0, 2  # Purposes of a permit. Any other is a limit on calls in flight.
