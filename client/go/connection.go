@@ -9,11 +9,10 @@ import (
 	"io"
 	"math/rand/v2"
 	"net"
-	"os"
 	"path/filepath"
+	"runtime"
 	"strings"
 	"sync"
-	"syscall"
 	"time"
 )
 
@@ -63,7 +62,7 @@ func (l *link) connect(ctx context.Context) error {
 	}
 	socket, err := dial(l.options.Socket)
 	if err != nil {
-		return fmt.Errorf("%w; start breakerd, or set BREAKERD_SOCKET", err)
+		return fmt.Errorf("%w; %s", err, adviceWithoutAgent)
 	}
 	ctx, end := context.WithCancelCause(ctx)
 	greeted := make(chan struct{})
@@ -152,12 +151,9 @@ func dial(path string) (net.Conn, error) {
 	if path != "" {
 		return net.Dial("unix", path)
 	}
-	directories := []string{"/run/breakerd"}
-	if own := os.Getenv("XDG_RUNTIME_DIR"); filepath.IsAbs(own) {
-		directories = append(directories, filepath.Join(own, "breakerd"))
-	}
-	if temporary := filepath.Join(os.TempDir(), fmt.Sprint("breakerd-", os.Geteuid())); isPrivate(temporary) {
-		directories = append(directories, temporary)
+	directories := standardDirectories()
+	if len(directories) == 0 {
+		return nil, errors.New("this system is " + runtime.GOOS)
 	}
 	var failures error
 	for _, directory := range directories {
@@ -168,14 +164,4 @@ func dial(path string) (net.Conn, error) {
 		failures = errors.Join(failures, err)
 	}
 	return nil, failures
-}
-
-// isPrivate returns whether only this user can enter a directory. Another user's agent could reject every call.
-func isPrivate(directory string) bool {
-	info, err := os.Lstat(directory)
-	if err != nil {
-		return false
-	}
-	stat, ok := info.Sys().(*syscall.Stat_t)
-	return ok && info.IsDir() && info.Mode().Perm()&0o077 == 0 && int(stat.Uid) == os.Geteuid()
 }
