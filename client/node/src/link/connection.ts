@@ -1,14 +1,13 @@
 // Keeps a connection to the agent. Its socket and timers never keep the process alive.
 
-import { lstatSync } from "node:fs";
 import { connect, type Socket } from "node:net";
-import { isAbsolute, join } from "node:path";
 import { performance } from "node:perf_hooks";
 import { StringDecoder } from "node:string_decoder";
 
 import { type Fields, HELLO, helloIn, namespaceProblem, refusalIn } from "../base/protocol";
 import { clearInterval, clearTimeout, setInterval, setTimeout } from "../base/timers";
 import { LagMeter } from "./lag";
+import { ADVICE, standardPaths, SYSTEM_PROBLEM } from "./system";
 
 export const NOT_RESPONDING = "the agent does not respond; check it with `breakerctl status`";
 
@@ -48,7 +47,7 @@ export class Connection {
     private readonly introduction: string,
     private readonly listener: Listener,
   ) {
-    const problem = namespaceProblem(namespace);
+    const problem = namespaceProblem(namespace) ?? (path ? undefined : SYSTEM_PROBLEM);
     if (problem) listener.lose(problem);
     else this.connect();
   }
@@ -126,7 +125,7 @@ export class Connection {
         this.connect(others, failures);
         return;
       }
-      this.listener.lose(isConnected ? problem : `${failures.join(", ")}; start breakerd, or set BREAKERD_SOCKET`);
+      this.listener.lose(isConnected ? problem : `${failures.join(", ")}; ${ADVICE}`);
       const pauseMs = this.pauseMs * (0.5 + Math.random() / 2);
       this.pauseMs = Math.min(2 * this.pauseMs, PAUSE_MAX_MS);
       this.backOff(pauseMs);
@@ -140,22 +139,5 @@ export class Connection {
       else this.backOff(ms - PAUSE_MIN_MS);
     };
     this.retry = setTimeout(step, Math.min(ms, PAUSE_MIN_MS)).unref();
-  }
-}
-
-function standardPaths(): string[] {
-  const { XDG_RUNTIME_DIR: runtime = "", TMPDIR: temporary = "" } = process.env;
-  const shared = join(isAbsolute(temporary) ? temporary : "/tmp", `breakerd-${process.geteuid?.() ?? ""}`);
-  const directories = ["/run/breakerd", isAbsolute(runtime) && join(runtime, "breakerd"), isPrivate(shared) && shared];
-  return directories.flatMap((directory) => (directory ? [join(directory, "agent.sock")] : []));
-}
-
-/** Whether only this user can enter a directory. Another user's agent could reject every call. */
-function isPrivate(directory: string): boolean {
-  try {
-    const found = lstatSync(directory);
-    return found.isDirectory() && (found.mode & 0o077) === 0 && found.uid === process.geteuid?.();
-  } catch {
-    return false;
   }
 }
