@@ -13,12 +13,9 @@ import java.nio.channels.SelectionKey;
 import java.nio.channels.Selector;
 import java.nio.channels.SocketChannel;
 import java.nio.charset.StandardCharsets;
-import java.nio.file.Files;
-import java.nio.file.LinkOption;
 import java.nio.file.Path;
 import java.util.ArrayList;
 import java.util.List;
-import java.util.Map;
 import java.util.concurrent.ThreadLocalRandom;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.atomic.AtomicBoolean;
@@ -182,7 +179,7 @@ public final class Connection implements Runnable {
 
   private SocketChannel connect() throws IOException {
     List<String> failures = new ArrayList<>();
-    for (Path path : options.socket() == null ? standardPaths() : List.of(options.socket())) {
+    for (Path path : options.socket() == null ? OperatingSystem.standardPaths() : List.of(options.socket())) {
       SocketChannel channel = SocketChannel.open(StandardProtocolFamily.UNIX);
       try {
         // A Unix socket connects at once, or fails.
@@ -194,27 +191,6 @@ public final class Connection implements Runnable {
         failures.add(path + " (" + error.getMessage() + ")");
       }
     }
-    throw new IOException(String.join(", ", failures) + "; start breakerd, or set BREAKERD_SOCKET");
-  }
-
-  private static List<Path> standardPaths() {
-    List<Path> paths = new ArrayList<>(List.of(Path.of("/run/breakerd/agent.sock")));
-    String runtime = System.getenv().getOrDefault("XDG_RUNTIME_DIR", "");
-    if (runtime.startsWith("/")) {
-      paths.add(Path.of(runtime, "breakerd/agent.sock"));
-    }
-    String temporary = System.getenv().getOrDefault("TMPDIR", "");
-    try {
-      Object user = Files.getAttribute(Path.of("/proc/self"), "unix:uid");
-      Path shared = Path.of(temporary.startsWith("/") ? temporary : "/tmp", "breakerd-" + user);
-      // Only this user may enter the directory, because another user's agent could reject every call.
-      Map<String, Object> found = Files.readAttributes(shared, "unix:uid,mode", LinkOption.NOFOLLOW_LINKS);
-      if (found.get("uid").equals(user) && ((Integer) found.get("mode") & 0077) == 0) {
-        paths.add(shared.resolve("agent.sock"));
-      }
-      return paths;
-    } catch (IOException absent) {
-      return paths;
-    }
+    throw new IOException(String.join(", ", failures) + "; " + OperatingSystem.ADVICE);
   }
 }
