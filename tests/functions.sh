@@ -88,6 +88,18 @@ use_kubernetes() {
   touch "$prefix/installed"
 }
 
+# Puts conda-forge's Rust, with the standard library for macOS, first on the PATH.
+use_rust_for_macos() {
+  local prefix=$cache/rust-1.96-macos
+  export PATH="$prefix/bin:$PATH"
+  [ ! -e "$prefix/installed" ] || return 0
+  command -v micromamba >/dev/null || fail "micromamba is required, to install Rust's standard library for macOS"
+  rm -rf "$prefix"
+  step micromamba create --quiet --yes --prefix "$prefix" --channel conda-forge \
+    rust=1.96 rust-std-aarch64-apple-darwin=1.96
+  touch "$prefix/installed"
+}
+
 # Extracts the sources of a released commit into $target/releases/COMMIT/source.
 extract_release() {
   local commit=$1 source=$target/releases/$1/source

@@ -27,6 +27,7 @@ pub(crate) mod streams;
 #[cfg(any(feature = "reqwest", feature = "tower"))]
 pub(crate) mod strikes;
 pub(crate) mod stripes;
+pub(crate) mod system;
 pub(crate) mod table;
 pub(crate) mod ticks;
 pub(crate) mod wait_queue;

@@ -13,6 +13,8 @@ use std::path::{Path, PathBuf};
 
 use rustix::fs::{Mode, OFlags};
 
+use crate::fast_path::system;
+
 /// The inputs that determine the socket's locations.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Environment {
@@ -84,7 +86,7 @@ impl SocketLocation {
 #[must_use]
 #[doc(hidden)]
 pub fn is_ours(directory: &Path) -> bool {
-    let flags = OFlags::DIRECTORY | OFlags::NOFOLLOW | OFlags::NOATIME | OFlags::CLOEXEC;
+    let flags = OFlags::DIRECTORY | OFlags::NOFOLLOW | system::ONLY_AS_OWNER | OFlags::CLOEXEC;
     let found = rustix::fs::open(directory, flags, Mode::empty()).and_then(rustix::fs::fstat);
     // Root can open any directory that way.
     found.is_ok_and(|found| found.st_uid == rustix::process::geteuid().as_raw())

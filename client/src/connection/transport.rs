@@ -14,12 +14,13 @@ use std::pin::Pin;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::task::{Context, Poll};
 
-use rustix::net::{RecvAncillaryBuffer, RecvAncillaryMessage, RecvFlags, recvmsg};
+use rustix::net::{RecvAncillaryBuffer, RecvAncillaryMessage, recvmsg};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, Interest, ReadBuf};
 use tokio::net::UnixStream;
 
 use super::socket_path::{Environment, SocketLocation, is_ours};
 use crate::error::AskError;
+use crate::fast_path::system;
 use crate::namespace;
 use crate::pool::Size;
 use crate::wire::{Greeting, HELLO_LEN, VERSIONS, VersionRange};
@@ -224,7 +225,7 @@ async fn read_with_page(stream: &UnixStream, answer: &mut [u8]) -> io::Result<Op
 fn receive(stream: &UnixStream, into: &mut [u8]) -> io::Result<(usize, Option<OwnedFd>)> {
     let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(1))];
     let mut beside = RecvAncillaryBuffer::new(&mut space);
-    let got = recvmsg(stream, &mut [IoSliceMut::new(into)], &mut beside, RecvFlags::CMSG_CLOEXEC)?;
+    let got = recvmsg(stream, &mut [IoSliceMut::new(into)], &mut beside, system::CLOSE_ON_EXEC)?;
     let handed_over = beside.drain().find_map(|message| match message {
         RecvAncillaryMessage::ScmRights(mut files) => files.next(),
         _ => None,

@@ -19,9 +19,9 @@ use std::ptr::NonNull;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
-use rustix::fs::SealFlags;
 use rustix::mm::{MapFlags, ProtFlags, mmap, mmap_anonymous, munmap};
 
+use super::system;
 use crate::wire::{
     FEATURE_PURPOSE, PAGE_BEAT, PAGE_CLOCK, PAGE_FEATURES, PAGE_HEADER, PAGE_MAGIC, PAGE_MAX, PAGE_RESTRICTS,
     PAGE_VERSION, Purpose, SLOT_WORDS, SLOTS_MAX, SharedWord, Word, page_nanos, read_slot,
@@ -68,8 +68,7 @@ impl MappedPage {
         }
         let Some(memory) = memory else { return Ok(()) };
         let len = usize::try_from(rustix::fs::fstat(memory)?.st_size).unwrap_or_default();
-        let seals = rustix::fs::fcntl_get_seals(memory)?;
-        if !seals.contains(SealFlags::SHRINK) || len < PAGE_HEADER * size_of::<u64>() || len > PAGE_MAX {
+        if !system::cannot_shrink(memory) || len < PAGE_HEADER * size_of::<u64>() || len > PAGE_MAX {
             return Err(io::Error::other(
                 "the agent's shared memory is not sealed against shrinking, or has an invalid size",
             ));
@@ -166,7 +165,7 @@ const SAME_CLOCK: u64 = 2_000_000_000;
 
 #[cfg(test)]
 mod tests {
-    use rustix::fs::{MemfdFlags, fcntl_add_seals, ftruncate, memfd_create};
+    use rustix::fs::{MemfdFlags, SealFlags, fcntl_add_seals, ftruncate, memfd_create};
 
     use super::*;
 
