@@ -96,7 +96,7 @@ impl FakeAgent {
     }
 
     /// Returns the outcomes of the calls to a service, in order. Call the client's `flush` first, because it reports in
-    /// the background.
+    /// the background. A refused connection has the plain kind `connect`, as in the agent's metrics.
     #[must_use]
     pub fn outcomes(&self, service: &str) -> Vec<CallReport> {
         self.breakers().of(service).outcomes.clone()
@@ -232,7 +232,9 @@ impl Breaker {
             }
             Outcome::Throttled | Outcome::Ignored | Outcome::Abandoned => {}
         }
-        self.outcomes.push(call.clone());
+        let mut call = call.clone();
+        call.drop_class();
+        self.outcomes.push(call);
     }
 }
 

@@ -49,6 +49,9 @@ impl CallReport {
     /// `reqwest`, an error for an HTTP status counts as that status. With the feature `tower`, so does a
     /// gRPC status that tonic has received. Any other error is a failure of this `kind`, marked
     /// as this host's fault if [`is_own_fault`] says so.
+    ///
+    /// For a refused connection, the class `ECONNREFUSED` follows the kind `connect`, so that a dead service trips at the
+    /// thresholds. Policies and metrics see only the kind.
     #[must_use]
     pub fn of_error(error: &(dyn Error + 'static), kind: &str) -> Self {
         if has_cause(error, &|cause| cause.is::<Rejected>() || begins_with(cause, &UPLOAD_FAILED)) {
@@ -71,6 +74,8 @@ impl CallReport {
             Self::failure(kind).own_fault()
         } else if has_cause(error, &is_timeout) {
             Self::of(Outcome::Timeout)
+        } else if kind == "connect" && has_cause(error, &is_refusal) {
+            Self::failure(kind).refused()
         } else {
             causes(error).find_map(grpc_reply).unwrap_or_else(|| Self::failure(kind))
         }
@@ -113,6 +118,14 @@ fn is_connection_error(error: &(dyn Error + 'static)) -> bool {
     let mut kinds = causes(error).filter_map(|cause| Some(cause.downcast_ref::<io::Error>()?.kind()));
     kinds.any(|kind| matches!(kind, BrokenPipe | ConnectionAborted | ConnectionRefused | ConnectionReset))
         || is_own_fault(error)
+}
+
+/// The system's error has no message of its own. One with a message may stand for a rejection, whose type a transparent
+/// wrapper or a conversion has hidden.
+fn is_refusal(cause: &(dyn Error + 'static)) -> bool {
+    cause
+        .downcast_ref::<io::Error>()
+        .is_some_and(|error| error.kind() == io::ErrorKind::ConnectionRefused && error.get_ref().is_none())
 }
 
 /// Returns whether the peer has ended a whole connection. The reset of one HTTP/2 stream is an answer.
@@ -312,6 +325,46 @@ mod tests {
     }
 
     #[test]
+    fn a_refused_connection_has_its_class_however_it_is_wrapped() {
+        let refused = || system(Errno::CONNREFUSED);
+        let errors: [Box<dyn Error>; 4] = [
+            refused().into(),
+            io::Error::from(io::ErrorKind::ConnectionRefused).into(),
+            Wrapped("request", Some(refused().into())).into(),
+            io::Error::new(io::ErrorKind::ConnectionRefused, Wrapped("connect", Some(refused().into()))).into(),
+        ];
+        for error in errors {
+            assert_eq!(CallReport::of_result(&Err::<(), _>(error)), CallReport::failure("connect\u{1f}ECONNREFUSED"));
+        }
+        assert_eq!(CallReport::of_error(&refused(), "smtp"), CallReport::failure("smtp"));
+    }
+
+    #[cfg(feature = "tower")]
+    #[test]
+    fn a_rejection_is_never_a_refusal() {
+        #[derive(Debug, thiserror::Error)]
+        #[error(transparent)]
+        struct Transparent(Rejected);
+
+        let refused = io::ErrorKind::ConnectionRefused;
+        let rejected = || Rejected::saturated(1).with_source(io::Error::new(refused, "the request was not sent"));
+        let report = |error: &(dyn Error + 'static)| CallReport::of_error(error, "connect");
+        assert_eq!(report(&io::Error::new(refused, rejected())), CallReport::of(Outcome::Cancelled));
+        assert_eq!(report(&tonic::Status::from_error(rejected().into())), CallReport::of(Outcome::Cancelled));
+        assert_eq!(report(&Transparent(rejected())), CallReport::failure("connect"));
+        assert_eq!(report(&io::Error::new(refused, rejected().to_string())), CallReport::failure("connect"));
+    }
+
+    #[tokio::test]
+    async fn the_test_double_shows_a_refusal_by_its_kind() {
+        let agent = crate::testing::FakeAgent::new();
+        let client = agent.client();
+        client.run("pay", async { Err::<(), _>(system(Errno::CONNREFUSED)) }).await.unwrap().unwrap_err();
+        client.flush().await.unwrap();
+        assert_eq!(agent.outcomes("pay")[0].kind.as_deref(), Some("connect"));
+    }
+
+    #[test]
     fn a_pool_timeout_has_its_own_kind_and_gets_the_fallback() {
         let report = CallReport::of_error(&Wrapped("lookup", Some("Timed out in bb8".into())), "connect");
         assert_eq!((report.kind.as_deref(), report.is_unserved()), (Some("pool_timeout"), true));
@@ -328,7 +381,7 @@ mod tests {
         let report = |errno| CallReport::of_error(&Wrapped("connect", Some(system(errno).into())), "connect");
         assert_eq!(report(Errno::TIMEDOUT).outcome, Outcome::Timeout);
         assert_eq!(CallReport::of_error(&Wrapped("request timed out", None), "connect").outcome, Outcome::Timeout);
-        assert_eq!(report(Errno::CONNREFUSED), CallReport::failure("connect"));
+        assert_eq!(report(Errno::CONNRESET), CallReport::failure("connect"));
         assert_eq!(report(Errno::NETUNREACH), CallReport::failure("connect").own_fault());
     }
 }

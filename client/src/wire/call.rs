@@ -11,7 +11,8 @@ pub struct CallReport {
     pub outcome: Outcome,
     /// How long it took, in microseconds, where known.
     pub duration_us: Option<u64>,
-    /// The kind of failure in a word, such as `connect` or `http_503`; meaningless with a success.
+    /// The kind of failure in a word, such as `connect` or `http_503`; meaningless with a success. Details for the agent
+    /// may follow it, each after a [`CLASS_SEPARATOR`]: the class `ECONNREFUSED`, or a wait.
     pub kind: Option<String>,
     /// Whose fault a failure is.
     pub origin: Origin,
@@ -83,6 +84,18 @@ impl CallReport {
         }
     }
 
+    /// Adds the class of a refused connection to the kind. Call this before adding a wait.
+    pub(crate) fn refused(self) -> Self {
+        Self { kind: self.kind.map(|kind| kind + REFUSED_SUFFIX), ..self }
+    }
+
+    /// Removes that class, for agents before version 15 and for the test double.
+    pub(crate) fn drop_class(&mut self) {
+        if let Some(kind) = &mut self.kind {
+            *kind = kind.replace(REFUSED_SUFFIX, "");
+        }
+    }
+
     /// Adjusts values that the agent would refuse, so that one bad value cannot lose a whole batch.
     #[must_use]
     #[doc(hidden)]
@@ -93,10 +106,12 @@ impl CallReport {
                 .late();
         }
         let (word, wait) = self.kind.as_deref().map_or(("", None), split_retry_after);
+        let (word, is_refused) = word.strip_suffix(REFUSED_SUFFIX).map_or((word, false), |word| (word, true));
         let mut word = word.replace(char::is_control, "");
         word.truncate(word.floor_char_boundary(KIND_MAX));
         let duration_us = self.duration_us.map(|us| us.min(CALL_US_MAX));
         let call = Self { duration_us, kind: Some(word).filter(|word| !word.is_empty()), ..self };
+        let call = if is_refused { call.refused() } else { call };
         wait.into_iter().fold(call, Self::retry_after)
     }
 
@@ -176,6 +191,9 @@ const KIND_MAX: usize = 64;
 /// Separates a kind from the class names of its exception, and those from each other. Since version 15.
 pub const CLASS_SEPARATOR: char = '\u{1f}';
 
+/// The class by which the agent tells a refused connection from a lost one. Since version 15.
+const REFUSED_SUFFIX: &str = "\u{1f}ECONNREFUSED";
+
 /// Precedes a wait in milliseconds at the end of a kind. Since version 16.
 const RETRY_AFTER_PREFIX: &str = "\u{1f}retry_after_ms=";
 
@@ -222,6 +240,15 @@ mod tests {
         let late = CallReport::failure("a".repeat(100)).retry_after(Duration::MAX).late().fitting();
         assert!(late.is_late() && CallReport::success().late().fitting().is_late());
         assert_eq!(late.kind.as_deref().map(without_late), Some(&*"a".repeat(KIND_MAX)));
+    }
+
+    #[test]
+    fn the_class_of_a_refusal_survives_fitting_beside_the_other_marks() {
+        let refused = CallReport::failure("connect").refused();
+        for call in [refused.clone(), refused.clone().late(), refused.retry_after(Duration::from_secs(2))] {
+            assert_eq!(call.clone().fitting(), call);
+        }
+        assert_eq!(CallReport::failure("\n").refused().fitting().kind, None, "a class needs a kind");
     }
 
     #[test]

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{Action, Outcome, Reason, Request};
+use super::{Action, CallReport, Outcome, Reason, Request};
 
 /// A page of details.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -124,10 +124,16 @@ impl Request {
             // An older agent would take them for new calls.
             entries.retain(|entry| !entry.call.is_late());
         }
+        let shorten_kind = |call: &mut CallReport| {
+            call.drop_retry_after();
+            if version < CLASSES_SINCE {
+                call.drop_class();
+            }
+        };
         match &mut self {
             _ if version >= RETRY_AFTER_SINCE => {}
-            Self::Report { call, .. } => call.drop_retry_after(),
-            Self::ReportBatch { entries } => entries.iter_mut().for_each(|entry| entry.call.drop_retry_after()),
+            Self::Report { call, .. } => shorten_kind(call),
+            Self::ReportBatch { entries } => entries.iter_mut().for_each(|entry| shorten_kind(&mut entry.call)),
             _ => {}
         }
         if version >= DETAILS_SINCE {
@@ -147,6 +153,9 @@ impl Request {
 
 /// The version of the protocol that brought what this file has, and [`Outcome::Abandoned`].
 const DETAILS_SINCE: u16 = 7;
+
+/// The protocol version that added the classes of a failure.
+const CLASSES_SINCE: u16 = 15;
 
 /// The protocol version that added the wait of a throttled call.
 const RETRY_AFTER_SINCE: u16 = 16;
@@ -172,7 +181,18 @@ const DRILLS_SINCE: u16 = 13;
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::wire::{BatchEntry, CallReport};
+    use crate::wire::BatchEntry;
+
+    #[test]
+    fn an_agent_without_classes_gets_a_refusal_as_a_plain_failure() {
+        let requests = |call: CallReport| {
+            let entries = vec![BatchEntry { service: "a".into(), call: call.clone(), repeat: 1 }];
+            [Request::Report { permit: 7, call }, Request::ReportBatch { entries }]
+        };
+        let refused = requests(CallReport::failure("connect").refused());
+        assert_eq!(refused.clone().map(|it| it.spoken_in(14)), requests(CallReport::failure("connect")).map(Some));
+        assert_eq!(refused.clone().map(|it| it.spoken_in(15)), refused.map(Some));
+    }
 
     #[test]
     fn an_older_agent_is_told_what_it_can_understand() {

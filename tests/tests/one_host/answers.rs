@@ -148,21 +148,23 @@ async fn a_fault_of_this_host_is_no_fault_of_the_service() {
     // Where no other test takes the port meanwhile.
     let closed = TcpListener::bind((Ipv4Addr::new(127, 0, 0, 3), 0)).and_then(|listener| listener.local_addr());
     let closed = closed.expect("loopback has a free port");
-    for (address, origin) in [(None, Origin::Service), (Some(NOT_OURS.into()), Origin::Host)] {
+    for (address, kind, origin) in
+        [(None, "connect\u{1f}ECONNREFUSED", Origin::Service), (Some(NOT_OURS.into()), "connect", Origin::Host)]
+    {
         let mut connector = HttpConnector::new();
         connector.set_local_address(address);
         let mut layered = BreakerLayer::by_host(ledger.client()).layer(hyper(connector));
         let request = Request::get(format!("http://{closed}/")).body(String::new()).expect("it is one");
         assert!(layered.call(request).await.is_err(), "nobody listens");
         let (_, call) = ledger.next_call();
-        assert_eq!((call.outcome, call.kind.as_deref(), call.origin), (Outcome::Failure, Some("connect"), origin));
+        assert_eq!((call.outcome, call.kind.as_deref(), call.origin), (Outcome::Failure, Some(kind), origin));
 
         let plain = reqwest::Client::builder().local_address(address).build().expect("a client");
         let middleware = BreakerMiddleware::by_host(ledger.client());
         let guarded = reqwest_middleware::ClientBuilder::new(plain).with(middleware).build();
         assert!(guarded.get(format!("http://{closed}/")).send().await.is_err(), "nobody listens");
         let (_, call) = ledger.next_call();
-        assert_eq!((call.outcome, call.kind.as_deref(), call.origin), (Outcome::Failure, Some("connect"), origin));
+        assert_eq!((call.outcome, call.kind.as_deref(), call.origin), (Outcome::Failure, Some(kind), origin));
     }
 }
 

@@ -50,7 +50,7 @@ fn a_plain_result_is_classified_by_its_sources() {
         CallReport::of_result(&Err::<(), BoxError>(refused().into())),
         CallReport::of_result(&Err::<(), Box<dyn Error>>(refused().into())),
     ];
-    assert_eq!(reports.to_vec(), vec![CallReport::failure("connect"); 4]);
+    assert_eq!(reports.to_vec(), vec![CallReport::failure("connect\u{1f}ECONNREFUSED"); 4]);
     assert_eq!(CallReport::of_result(&missing()), CallReport::failure("error"));
     assert_eq!(CallReport::of_result(&Ok::<_, io::Error>(())), CallReport::success());
     assert_eq!(CallReport::of_result(&Err::<(), _>(Status::not_found("order"))).outcome, Outcome::Ignored);

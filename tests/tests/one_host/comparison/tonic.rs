@@ -47,7 +47,8 @@ async fn the_layer_changes_nothing() {
     let guarded = |case| ClientLayer::by_host(comparison.client.clone(), Body::new).layer(channel(case));
     for (case, outcome) in CASES {
         let plain = async { call(channel(case), case, requests).await };
-        comparison.run((case, outcome), plain, async { call(guarded(case), case, requests).await }).await;
+        let report = comparison.run((case, outcome), plain, async { call(guarded(case), case, requests).await }).await;
+        assert_eq!(report.kind.as_deref() == Some("connect\u{1f}ECONNREFUSED"), case == "refused", "{report:?}");
     }
     for case in ["failing upload", "cancelled upload"] {
         let upload = || {
