@@ -34,6 +34,7 @@ impl Notes {
     }
 
     /// Returns whether the answer is reported. An unchanged one is left out for some seconds, whatever its order.
+    #[cfg_attr(not(feature = "_internal"), expect(dead_code, reason = "only `balance` looks up names"))]
     pub(super) fn add_lookup(&mut self, now: Instant, name: &str, addresses: &[String]) -> bool {
         let hash = addresses.iter().map(|address| FixedState::default().hash_one(address)).fold(0, u64::wrapping_add);
         self.answers.retain(|_, (_, at)| now - *at < REPEATED_AFTER);
