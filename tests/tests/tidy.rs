@@ -216,6 +216,7 @@ fn packages_and_the_manual_have_the_workspaces_version() {
         ("agent/packaging/debian/changelog", "breakerd ("),
         ("agent/packaging/chart/Chart.yaml", "\nversion: "),
         ("agent/packaging/chart/Chart.yaml", "\nappVersion: "),
+        ("tests/rust-drivers/Cargo.lock", "name = \"breaker-client\"\nversion = \""),
         ("client/python/pyproject.toml", "\nversion = \""),
         ("client/node/package.json", "\"version\": \""),
         ("client/node/README.md", "#node-"),
