@@ -96,7 +96,7 @@ impl FakeAgent {
     }
 
     /// Returns the outcomes of the calls to a service, in order. Call the client's `flush` first, because it reports in
-    /// the background. A refused connection has the plain kind `connect`, as in the agent's metrics.
+    /// the background. A refused connection has the plain kind `connect`, as in the agent's views.
     #[must_use]
     pub fn outcomes(&self, service: &str) -> Vec<CallReport> {
         self.breakers().of(service).outcomes.clone()

@@ -51,7 +51,7 @@ impl CallReport {
     /// as this host's fault if [`is_own_fault`] says so.
     ///
     /// For a refused connection, the class `ECONNREFUSED` follows the kind `connect`, so that a dead service trips at the
-    /// thresholds. Policies and metrics see only the kind.
+    /// thresholds. Policies and views see only the kind.
     #[must_use]
     pub fn of_error(error: &(dyn Error + 'static), kind: &str) -> Self {
         if has_cause(error, &|cause| cause.is::<Rejected>() || begins_with(cause, &UPLOAD_FAILED)) {
