@@ -8,7 +8,7 @@ use std::net::SocketAddr;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use http::header::CONNECTION;
-use http::{Extensions, Response};
+use http::{Extensions, HeaderMap, Response, Version};
 use hyper_util::client::legacy::connect::HttpInfo;
 use tokio::time::Instant;
 
@@ -28,7 +28,7 @@ struct Addresses {
 impl BusyConnection {
     /// Returns `None` if the connection is unknown, or will not be used again.
     pub(super) fn of<B>(response: &Response<B>) -> Option<Self> {
-        let is_last = response.headers().get(CONNECTION).is_some_and(|it| it.as_bytes().eq_ignore_ascii_case(b"close"));
+        let is_last = is_last(response.version(), response.headers());
         let addresses = Addresses::of(response.extensions()).filter(|_| !is_last)?;
         idleness().begin_response(Instant::now(), addresses);
         Some(Self(addresses))
@@ -39,6 +39,12 @@ impl Drop for BusyConnection {
     fn drop(&mut self) {
         idleness().end_response(Instant::now(), &self.0);
     }
+}
+
+/// Returns whether a response ends its connection.
+pub(super) fn is_last(version: Version, headers: &HeaderMap) -> bool {
+    let says = |word: &[u8]| headers.get(CONNECTION).is_some_and(|it| it.as_bytes().eq_ignore_ascii_case(word));
+    if version == Version::HTTP_10 { !says(b"keep-alive") } else { says(b"close") }
 }
 
 /// Records the error of a call without a response. Returns whether it lost a connection that was idle when it `began`.

@@ -74,7 +74,7 @@ fn reuse(now: Instant, pools: &mut Vec<Arc<Pool>>, upstream: &mut Upstream) -> O
     let calls = |pool: &Arc<Pool>| Arc::strong_count(pool) - 1;
     loop {
         let (index, pool) = pools.iter().enumerate().min_by_key(|(_, pool)| calls(pool))?;
-        if pool.may_reuse(now, upstream) {
+        if pool.may_reuse(now, upstream, calls(pool) > 0) {
             let may_open = || pools.len() < POOLS_MAX && pools.iter().all(|pool| pool.client.is_built());
             return (calls(pool) == 0 || !may_open()).then(|| Arc::clone(pool));
         }

@@ -12,6 +12,7 @@ use tokio::time::Instant;
 
 use super::clients::{AddressOrder, SharedClient};
 use super::lock;
+use crate::adapters::pooled_connection::is_last;
 use crate::balance::{Connection, Upstream};
 use crate::instances::ChosenCall;
 use crate::wire::CallReport;
@@ -38,6 +39,8 @@ struct State {
     order: Vec<SocketAddr>,
     /// Where its connections may lead. There are several if the first address has left the answer, or has not connected.
     addresses: Vec<SocketAddr>,
+    /// Whether the server has kept a connection open after a response. `None` before the first response.
+    has_kept: Option<bool>,
 }
 
 impl Destination {
@@ -53,12 +56,18 @@ impl Pool {
         url: &Url,
         connection: Connection,
     ) -> Self {
-        let state = Mutex::new(State { connection, order: Vec::new(), addresses: Vec::new() });
+        let state = Mutex::new(State { connection, order: Vec::new(), addresses: Vec::new(), has_kept: None });
         Self { client, destination: Arc::clone(destination), url: url.clone(), state }
     }
 
-    pub(super) fn may_reuse(&self, now: Instant, upstream: &mut Upstream) -> bool {
-        upstream.may_reuse(now, &mut lock(&self.state).connection)
+    /// A pool that has neither calls nor connections gives up its address, so that its next connection follows the weights.
+    pub(super) fn may_reuse(&self, now: Instant, upstream: &mut Upstream, has_calls: bool) -> bool {
+        let mut state = lock(&self.state);
+        if !has_calls && state.has_kept == Some(false) {
+            state.connection.set_address(String::new());
+            state.addresses.clear();
+        }
+        upstream.may_reuse(now, &mut state.connection)
     }
 
     /// Returns the address of all its connections, if that is known.
@@ -72,6 +81,7 @@ impl Pool {
         let is_redirected = response.url().host_str() != self.url.host_str();
         let Some(remote) = response.remote_addr().filter(|_| !is_redirected) else { return self.only_address() };
         let (mut destination, mut state) = (lock(&self.destination), lock(&self.state));
+        state.has_kept = Some(state.has_kept == Some(true) || !is_last(response.version(), response.headers()));
         if !state.addresses.contains(&remote) {
             let Some(place) = state.order.iter().position(|address| *address == remote) else {
                 if state.order.is_empty() && self.url.domain().is_some() {
