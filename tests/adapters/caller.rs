@@ -1,6 +1,6 @@
 //! The suite's caller for reqwest's middleware. `callers.py` describes its commands.
 
-#![expect(clippy::print_stdout, reason = "the answers are its output")]
+#![expect(clippy::print_stdout, clippy::print_stderr, reason = "the answers and its panics are its output")]
 
 use std::collections::HashMap;
 use std::pin::Pin;
@@ -34,6 +34,11 @@ struct Caller {
 struct OneShot(usize);
 
 fn main() -> std::io::Result<()> {
+    // A task's panic would only leave its command unanswered.
+    std::panic::set_hook(Box::new(|panic| {
+        eprintln!("{panic}");
+        std::process::abort();
+    }));
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
     let callers = Arc::new(Callers::default());
     for line in std::io::stdin().lines() {
@@ -67,7 +72,7 @@ async fn obey(callers: Arc<Callers>, line: String) {
             let caller = callers().remove(&options["client"]).expect("the client is open");
             caller.unread.lock().expect("no command panics").clear();
             if let Some(breaker) = &caller.breaker {
-                breaker.flush().await.expect("the agent runs");
+                breaker.flush_timeout(Duration::from_secs(20)).await.expect("the agent runs");
             }
             "ok".to_owned()
         }

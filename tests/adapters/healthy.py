@@ -46,6 +46,9 @@ def leaves_out_the_queue(guarded: Trial, twin: Trial) -> Iterator[str]:
 
 
 async def serial_calls(trial: Trial) -> None:
+    """Connections count from the second call. On a busy machine, the first may take a late address for a silent one."""
+    await trial.serial(1, pause=1)
+    trial.service.connections = 0
     await trial.serial(20)
 
 

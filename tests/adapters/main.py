@@ -88,6 +88,10 @@ async def compare(stage: Stage, run: Run) -> tuple[Result, str]:
     except UnsupportedError:
         await asyncio.wait(trials)
         return Result.CANNOT_RUN, ""
+    except TimeoutError:
+        raise TimeoutError(
+            *(f"{'plain' if each.is_plain else run.mode}: {each.lost()[-3:]}" for each in twins if each.lost())
+        ) from None
     faults = list(case.judge(played[0], played[-1]))
     figures = "lost " + ", plain ".join(f"{len(each.lost())} of {len(each.calls)}" for each in played)
     return Result.FAILS if faults else Result.PASSES, "; ".join([figures, *faults])

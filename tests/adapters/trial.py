@@ -42,7 +42,7 @@ class Trial:
 
     def __init__(self, caller: Caller, client: str, service: Service, host: str, operator: Operator, *, is_plain: bool) -> None:
         self._caller, self._client, self._operator, self._host = caller, client, operator, host
-        self.service, self._is_plain = service, is_plain
+        self.service, self.is_plain = service, is_plain
         self.name = f"{host}:{service.port}"
         self.origin, self.other_origin = (
             f"{'https' if service.tls else 'http'}://{each}{self.name}" for each in ("", "other-")
@@ -68,7 +68,7 @@ class Trial:
         return status
 
     async def note_verdict(self) -> None:
-        if not self._is_plain:
+        if not self.is_plain:
             self.verdicts.append((await self.read_status())["health"]["verdict"])
 
     async def set_policy(self, **policy: object) -> None:
