@@ -133,6 +133,12 @@ impl Connection {
     pub(crate) fn set_address(&mut self, address: String) {
         self.address = address;
     }
+
+    /// For a pool whose connections have all closed. It keeps only its age.
+    #[cfg(feature = "balance")]
+    pub(crate) fn reset(&mut self) {
+        (self.address, self.bad_run, self.is_retired) = (String::new(), None, false);
+    }
 }
 
 /// New instances get calls after this long. The range spreads the handshakes.

@@ -44,7 +44,7 @@ use crate::error::CallError;
 use crate::wire::{CallReport, Outcome};
 
 /// Guards every request, keyed by its host or by a custom key. A refused request returns [`Error::Middleware`]; use
-/// `downcast_ref` to get the [`CallError`].
+/// `downcast_ref` to get the [`crate::GuardError`].
 ///
 /// reqwest's own errors cannot be created from outside, so `is_connect()` does not apply to a rejection, and
 /// reqwest-retry does not retry it. reqwest follows redirects below the middleware, so they count for the first host.

@@ -4,15 +4,16 @@
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use axum::Router;
 use axum::http::{Extensions, HeaderMap, HeaderName, HeaderValue, StatusCode};
+use axum::response::Redirect;
 use axum::routing::get;
 use breaker_client::middleware::{BalancedClientBuilder, BreakerMiddleware, Never};
 use breaker_client::testing::FakeAgent;
 use breaker_client::{CallError, Outcome};
-use breaker_tests::harness::flush;
+use breaker_tests::harness::{PATIENCE, flush};
 use futures_util::future::{BoxFuture, join_all};
 use reqwest::dns::{Addrs, Name, Resolve, Resolving};
 use reqwest::{Request, Response};
@@ -29,6 +30,8 @@ struct Rig {
     dns: Arc<Dns>,
     /// The calls of `configure`.
     builds: Arc<AtomicUsize>,
+    /// `configure` waits for it.
+    gate: Arc<Mutex<()>>,
 }
 
 impl Resolve for Dns {
@@ -41,12 +44,18 @@ impl Resolve for Dns {
 
 impl Rig {
     fn new(addresses: &[SocketAddr]) -> Self {
-        Self { agent: FakeAgent::new(), dns: Arc::new(Dns(Mutex::new(addresses.to_vec()))), builds: Arc::default() }
+        Self {
+            agent: FakeAgent::new(),
+            dns: Arc::new(Dns(Mutex::new(addresses.to_vec()))),
+            builds: Arc::default(),
+            gate: Arc::default(),
+        }
     }
 
     fn builder(&self, configure: fn(reqwest::ClientBuilder) -> reqwest::ClientBuilder) -> BalancedClientBuilder {
-        let builds = Arc::clone(&self.builds);
+        let (builds, gate) = (Arc::clone(&self.builds), Arc::clone(&self.gate));
         let builder = BreakerMiddleware::by_host(self.agent.client()).balance(move |builder| {
+            drop(gate.lock());
             builds.fetch_add(1, Ordering::Relaxed);
             configure(builder.no_proxy())
         });
@@ -57,9 +66,14 @@ impl Rig {
         self.builder(|builder| builder).build().expect("the settings are valid")
     }
 
-    /// Returns the number of clients that have been built for requests.
-    fn clients(&self) -> usize {
-        self.builds.load(Ordering::Relaxed) - 1
+    /// Repeats a request until exactly so many clients have been taken into use. The plain one and the spare do not count.
+    async fn until_clients<F: Future<Output = ()>>(&self, expected: usize, call: impl Fn() -> F) {
+        let (clients, deadline) = (|| self.builds.load(Ordering::Relaxed) - 2, Instant::now() + PATIENCE);
+        while clients() < expected && Instant::now() < deadline {
+            call().await;
+        }
+        call().await;
+        assert_eq!(clients(), expected);
     }
 }
 
@@ -69,6 +83,13 @@ async fn serve(routes: Router) -> SocketAddr {
     let routes = routes.route("/", get("ok")).route("/fail", get(StatusCode::INTERNAL_SERVER_ERROR));
     tokio::spawn(axum::serve(listener, routes).into_future());
     address
+}
+
+/// Holds a port on which nothing listens.
+fn refusing() -> TcpSocket {
+    let socket = TcpSocket::new_v4().expect("a socket");
+    socket.bind(([127, 0, 0, 1], 0).into()).expect("loopback has a free port");
+    socket
 }
 
 async fn text(request: RequestBuilder) -> Result<String> {
@@ -90,11 +111,42 @@ async fn settings_and_middlewares_apply_to_a_replaced_client_too() {
         builder.default_headers(HeaderMap::from_iter([(HeaderName::from_static("key"), HeaderValue::from(7))]))
     });
     let http = builder.with(mark).with_init(|request: RequestBuilder| request.header("mark", "init")).build().unwrap();
-    for _ in 0..2 {
+    let echo = || async {
         assert_eq!(text(http.get("http://pay/echo")).await.unwrap(), r#""pay" "7" ["init", "middleware"]"#);
-        text(http.get("http://pay/fail")).await.unwrap();
+    };
+    rig.until_clients(1, echo).await;
+    text(http.get("http://pay/fail")).await.unwrap();
+    rig.until_clients(2, echo).await;
+}
+
+#[tokio::test]
+#[expect(clippy::await_holding_lock, reason = "it blocks only the thread that builds")]
+async fn no_call_waits_for_a_client_to_be_built() {
+    let rig = Rig::new(&[serve(Router::new()).await]);
+    let http = rig.http();
+    let _blocked = rig.gate.lock().unwrap();
+    for path in ["", "fail", "", "fail", ""] {
+        let answers = join_all((0..3).map(|_| text(http.get(format!("http://pay/{path}")))));
+        assert!(tokio::time::timeout(PATIENCE, answers).await.unwrap().iter().all(Result::is_ok));
     }
-    assert_eq!(rig.clients(), 2);
+}
+
+#[tokio::test]
+async fn only_the_failures_of_a_pools_own_connections_replace_a_client() {
+    let routes = Router::new()
+        .route("/moved", get(Redirect::temporary("http://other/fail")))
+        .route("/close", get((StatusCode::BAD_GATEWAY, [("connection", "close")])));
+    let closed = refusing();
+    let rig = Rig::new(&[serve(routes).await]);
+    let (http, dead) = (rig.http(), format!("http://dead:{}/", closed.local_addr().unwrap().port()));
+    let calls = || async {
+        assert_eq!(http.get("http://pay/moved").send().await.unwrap().status(), 500);
+        assert_eq!(http.get("http://closing/close").send().await.unwrap().status(), 502);
+        assert!(http.get(&dead).send().await.unwrap_err().is_connect());
+    };
+    for _ in 0..20 {
+        rig.until_clients(1, calls).await;
+    }
 }
 
 #[tokio::test]
@@ -131,8 +183,7 @@ async fn a_resolver_is_never_bypassed() {
 
 #[tokio::test]
 async fn an_address_that_refuses_costs_no_request() {
-    let closed = [(); 3].map(|()| TcpSocket::new_v4().unwrap());
-    closed.iter().for_each(|socket| socket.bind("127.0.0.1:0".parse().unwrap()).unwrap());
+    let closed = [(); 3].map(|()| refusing());
     let mut addresses = Vec::from_iter(closed.iter().map(|socket| socket.local_addr().unwrap()));
     addresses.push(serve(Router::new()).await);
     let rig = Rig::new(&addresses);
@@ -150,22 +201,20 @@ async fn a_new_connection_goes_only_to_a_listed_address() {
     assert_eq!(text(http.get("http://pay/name")).await.unwrap(), "old");
     *rig.dns.0.lock().unwrap() = vec![new];
     assert_eq!(text(http.get("http://pay/name")).await.unwrap(), "new");
-    assert_eq!(rig.clients(), 1);
 }
 
 #[tokio::test]
 async fn many_hosts_share_one_client() {
     let rig = Rig::new(&[serve(Router::new()).await]);
     let http = rig.http();
-    for host in 0..50 {
-        text(http.get(format!("http://host-{host}/"))).await.unwrap();
-    }
-    assert_eq!(rig.clients(), 1);
+    let calls = || async {
+        for host in 0..50 {
+            text(http.get(format!("http://host-{host}/"))).await.unwrap();
+        }
+    };
+    rig.until_clients(1, calls).await;
     text(http.get("http://host-0/fail")).await.unwrap();
-    for host in 0..50 {
-        text(http.get(format!("http://host-{host}/"))).await.unwrap();
-    }
-    assert_eq!(rig.clients(), 2);
+    rig.until_clients(2, calls).await;
 }
 
 #[tokio::test]
@@ -175,9 +224,11 @@ async fn parallel_calls_do_not_wait_for_each_other_and_use_at_most_sixteen_clien
     let meet = move || async move { barrier.wait().await.is_leader().to_string() };
     let rig = Rig::new(&[serve(Router::new().route("/meet", get(meet))).await]);
     let http = rig.http();
-    for _ in 0..20 {
+    let calls = || async {
         let answers = join_all((0..PARALLEL).map(|_| text(http.get("http://pay/meet")))).await;
         assert!(answers.iter().all(Result::is_ok), "{answers:?}");
+    };
+    for _ in 0..5 {
+        rig.until_clients(16, calls).await;
     }
-    assert_eq!(rig.clients(), 16);
 }

@@ -15,7 +15,7 @@ use reqwest::dns::Resolve;
 use reqwest::{ClientBuilder, Request, Response};
 use reqwest_middleware::{ClientWithMiddleware, Middleware, Next, RequestInitialiser, Result};
 
-use self::clients::Settings;
+use self::clients::{Clients, Settings};
 use self::hosts::Hosts;
 use self::route::Route;
 use super::{BreakerMiddleware, send_guarded};
@@ -23,7 +23,7 @@ use super::{BreakerMiddleware, send_guarded};
 /// Builds a guarded HTTP client that avoids sick instances. See [`BreakerMiddleware::balance`].
 ///
 /// Each request passes the middlewares that you add here, then the guard, and is then sent. So add none to the finished
-/// client with `ClientBuilder::from_client`: those would never run.
+/// client with `ClientBuilder::from_client`: those would be skipped.
 #[must_use]
 pub struct BalancedClientBuilder {
     guard: BreakerMiddleware,
@@ -42,7 +42,7 @@ impl BreakerMiddleware {
     /// Starts to build a client that replaces its connections to a sick instance, and chooses among a name's addresses.
     ///
     /// It keeps up to 16 `reqwest::Client`s in use, and replaces each after a failure or about a minute. `configure` gives
-    /// each its settings, on a blocking thread. What they must share, such as a cookie provider, belongs outside it.
+    /// each its settings, mostly in the background. What they must share, such as a cookie provider, belongs outside it.
     ///
     /// Return the builder that you are given, which has the resolver that chooses addresses. With another builder or
     /// resolver, connections are only retired. Pass your own resolver to [`BalancedClientBuilder::dns_resolver`].
@@ -96,21 +96,23 @@ impl BalancedClientBuilder {
     /// # Errors
     /// If reqwest cannot build a client with your settings.
     pub fn build(self) -> reqwest::Result<ClientWithMiddleware> {
-        // This one sends nothing, unless the program takes it with `as_ref`.
+        // This one sends only the requests that find no pool.
         let plain = self.settings.build(Arc::clone(&self.settings.resolver))?;
         let stack = reqwest_middleware::ClientBuilder::new(plain);
         let stack = self.initialisers.into_iter().fold(stack, reqwest_middleware::ClientBuilder::with_arc_init);
         let stack = self.middlewares.into_iter().fold(stack, reqwest_middleware::ClientBuilder::with_arc);
-        let hosts = Hosts::new(self.settings, self.guard.client.random().into());
+        let hosts = Hosts::new(Clients::new(self.settings)?, self.guard.client.random().into());
         Ok(stack.with(Balanced { guard: self.guard, hosts }).build())
     }
 }
 
 #[async_trait::async_trait]
 impl Middleware for Balanced {
-    async fn handle(&self, request: Request, _: &mut Extensions, _: Next<'_>) -> Result<Response> {
+    async fn handle(&self, request: Request, extensions: &mut Extensions, next: Next<'_>) -> Result<Response> {
         let (client, held) = (&self.guard.client, self.guard.admit(&request).await?);
-        let route = Route::new(self.hosts.pool_for(request.url(), client.balancer_of(held.entry())));
+        let Some(route) = self.hosts.pool_for(request.url(), client.balancer_of(held.entry())).map(Route::new) else {
+            return send_guarded(held, request, |request| next.run(request, extensions)).await;
+        };
         send_guarded(route.follow(client, held), request, |request| route.send(request)).await
     }
 }

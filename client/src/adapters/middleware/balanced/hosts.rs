@@ -9,7 +9,7 @@ use rand::rngs::StdRng;
 use reqwest::Url;
 use tokio::time::Instant;
 
-use super::clients::{Clients, Settings};
+use super::clients::Clients;
 use super::lock;
 use super::pool::{Destination, Pool};
 use crate::balance::Upstream;
@@ -33,13 +33,16 @@ struct Host {
 }
 
 impl Hosts {
-    pub(super) fn new(settings: Settings, seed: u64) -> Self {
-        let (clients, rng) = (Clients::new(settings), StdRng::seed_from_u64(seed));
+    pub(super) fn new(clients: Clients, seed: u64) -> Self {
+        let rng = StdRng::seed_from_u64(seed);
         Self(Mutex::new(State { hosts: HashMap::new(), clients, swept_at: Instant::now(), rng }))
     }
 
+    /// Returns the pool with the fewest calls. If that has one, a further pool opens. There is none while a host has lost all
+    /// its pools, and the next client is still being built.
+    ///
     /// `balancer` has the weights of the request's service. Several services may share a host.
-    pub(super) fn pool_for(&self, url: &Url, balancer: &Arc<Balancer>) -> Arc<Pool> {
+    pub(super) fn pool_for(&self, url: &Url, balancer: &Arc<Balancer>) -> Option<Arc<Pool>> {
         let (now, name) = (Instant::now(), url.host_str().unwrap_or_default());
         let key = format!("{name}:{}", url.port_or_known_default().unwrap_or_default());
         let State { hosts, clients, swept_at, rng } = &mut *lock(&self.0);
@@ -54,32 +57,39 @@ impl Hosts {
         host.used_at = now;
         let upstream = &mut lock(&host.destination).upstream;
         upstream.set_balancer(balancer);
-        let tested = upstream.take_test(now);
-        let is_test = tested.is_some();
-        if !is_test && let Some(kept) = reuse(now, &mut host.pools, upstream) {
-            return kept;
+        let mut open = |clients: &mut Clients, tested: Option<String>| {
+            let (is_test, address) = (tested.is_some(), tested.unwrap_or_default());
+            let connection = Upstream::connected(now, address, is_test, rng);
+            clients.open(now, name, |client| Pool::new(client, &host.destination, url, connection))
+        };
+        if clients.has_spare(now)
+            && let Some(tested) = upstream.take_test(now)
+        {
+            return open(clients, Some(tested));
         }
-        let connection = Upstream::connected(now, tested.unwrap_or_default(), is_test, rng);
-        let pool = clients.open(now, name, |client| Pool::new(client, &host.destination, url, connection));
-        if !is_test {
-            host.pools.push(Arc::clone(&pool));
+        let kept = least_busy(now, &mut host.pools, upstream);
+        let is_needed = kept.is_none_or(|index| calls(&host.pools[index]) > 0 && host.pools.len() < POOLS_MAX);
+        match is_needed.then(|| open(clients, None)).flatten() {
+            Some(pool) => Some(Arc::clone(host.pools.push_mut(pool))),
+            None => kept.map(|index| Arc::clone(&host.pools[index])),
         }
-        pool
     }
 }
 
-/// Returns the pool with the fewest calls, unless that has one and a further pool may open. Only one client is built at a time.
-fn reuse(now: Instant, pools: &mut Vec<Arc<Pool>>, upstream: &mut Upstream) -> Option<Arc<Pool>> {
-    // The list has one reference, and each call another.
-    let calls = |pool: &Arc<Pool>| Arc::strong_count(pool) - 1;
+/// Returns the place of the pool with the fewest calls. It removes those on the way that are retired.
+fn least_busy(now: Instant, pools: &mut Vec<Arc<Pool>>, upstream: &mut Upstream) -> Option<usize> {
     loop {
         let (index, pool) = pools.iter().enumerate().min_by_key(|(_, pool)| calls(pool))?;
         if pool.may_reuse(now, upstream, calls(pool) > 0) {
-            let may_open = || pools.len() < POOLS_MAX && pools.iter().all(|pool| pool.client.is_built());
-            return (calls(pool) == 0 || !may_open()).then(|| Arc::clone(pool));
+            return Some(index);
         }
         pools.remove(index);
     }
+}
+
+/// The host's list has one reference to a pool, and each call another.
+fn calls(pool: &Arc<Pool>) -> usize {
+    Arc::strong_count(pool) - 1
 }
 
 /// Up to so many parallel calls, each HTTP/1.1 connection is a pool of its own, and can be retired alone.

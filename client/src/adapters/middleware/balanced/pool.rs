@@ -39,13 +39,20 @@ struct State {
     order: Vec<SocketAddr>,
     /// Where its connections may lead. There are several if the first address has left the answer, or has not connected.
     addresses: Vec<SocketAddr>,
-    /// Whether the server has kept a connection open after a response. `None` before the first response.
+    /// Whether the server has kept a connection open after a response. `None` until a call has shown that.
     has_kept: Option<bool>,
 }
 
 impl Destination {
     pub(super) fn new(upstream: Upstream) -> Self {
         Self { upstream, is_ipv4: None }
+    }
+
+    fn record_unreachable(&self, now: Instant, addresses: &[SocketAddr], is_ipv4: bool) {
+        for address in addresses.iter().filter(|address| address.is_ipv4() == is_ipv4) {
+            let attempt = self.upstream.begin(now, &address.to_string());
+            attempt.inspect(|attempt| attempt.end(&CallReport::failure("connect")));
+        }
     }
 }
 
@@ -60,12 +67,13 @@ impl Pool {
         Self { client, destination: Arc::clone(destination), url: url.clone(), state }
     }
 
-    /// A pool that has neither calls nor connections gives up its address, so that its next connection follows the weights.
+    /// A pool that has neither calls nor connections has nothing to retire, and its next connection follows the weights.
     pub(super) fn may_reuse(&self, now: Instant, upstream: &mut Upstream, has_calls: bool) -> bool {
         let mut state = lock(&self.state);
         if !has_calls && state.has_kept == Some(false) {
-            state.connection.set_address(String::new());
+            state.connection.reset();
             state.addresses.clear();
+            state.has_kept = None;
         }
         upstream.may_reuse(now, &mut state.connection)
     }
@@ -76,10 +84,31 @@ impl Pool {
         state.addresses.first().copied().filter(|_| state.addresses.len() == 1)
     }
 
+    /// Returns whether a response is from another host. The pool's own connection may then have stayed open.
+    pub(super) fn is_redirected(&self, response: &Response) -> bool {
+        let is_redirected = response.url().host_str() != self.url.host_str();
+        if is_redirected {
+            lock(&self.state).has_kept = Some(true);
+        }
+        is_redirected
+    }
+
+    /// Notes a failure to connect. After a refusal, reqwest has tried all addresses, and the call stands only for the first.
+    pub(super) fn record_error(&self, now: Instant, error: &reqwest::Error) {
+        if error.is_connect() {
+            let (destination, mut state) = (lock(&self.destination), lock(&self.state));
+            state.has_kept.get_or_insert(false);
+            if let [first, others @ ..] = &state.order[..]
+                && CallReport::of_error(error, "connect") == CallReport::failure("connect").refused()
+            {
+                destination.record_unreachable(now, others, first.is_ipv4());
+            }
+        }
+    }
+
     /// Returns the address that has answered a request. If reqwest has passed over others to reach it, those count as failed.
     pub(super) fn record_response(&self, now: Instant, response: &Response) -> Option<SocketAddr> {
-        let is_redirected = response.url().host_str() != self.url.host_str();
-        let Some(remote) = response.remote_addr().filter(|_| !is_redirected) else { return self.only_address() };
+        let remote = response.remote_addr()?;
         let (mut destination, mut state) = (lock(&self.destination), lock(&self.state));
         state.has_kept = Some(state.has_kept == Some(true) || !is_last(response.version(), response.headers()));
         if !state.addresses.contains(&remote) {
@@ -90,10 +119,7 @@ impl Pool {
                 drop((destination, state));
                 return self.only_address();
             };
-            let failed = CallReport::failure("connect");
-            for address in state.order[..place].iter().filter(|address| address.is_ipv4() == remote.is_ipv4()) {
-                destination.upstream.begin(now, &address.to_string()).inspect(|attempt| attempt.end(&failed));
-            }
+            destination.record_unreachable(now, &state.order[..place], remote.is_ipv4());
             state.move_to(remote);
         }
         destination.is_ipv4 = Some(remote.is_ipv4());

@@ -49,7 +49,7 @@ impl Route {
     }
 
     pub(super) async fn send(&self, request: Request) -> reqwest_middleware::Result<Response> {
-        let mut sending = pin!(self.pool.client.http().await?.execute(request));
+        let mut sending = pin!(self.pool.client.http.execute(request));
         // A new pool gets its address in one of these polls.
         let response = poll_fn(|context| {
             let poll = sending.as_mut().poll(context);
@@ -58,9 +58,15 @@ impl Route {
             }
             poll
         });
-        let (response, mut state) = (response.await?, lock(&self.state));
-        self.attribute(&mut state, self.pool.record_response(Instant::now(), &response));
-        state.has_response = true;
+        let response = response.await.inspect_err(|error| self.pool.record_error(Instant::now(), error))?;
+        if self.pool.is_redirected(&response) {
+            // The outcome and the time are another host's.
+            self.end(&CallReport::of(Outcome::Cancelled));
+        } else {
+            let mut state = lock(&self.state);
+            self.attribute(&mut state, self.pool.record_response(Instant::now(), &response));
+            state.has_response = true;
+        }
         Ok(response)
     }
 
@@ -78,9 +84,10 @@ impl Route {
         if !state.has_response {
             self.attribute(&mut state, self.pool.only_address());
         }
-        state.has_ended = true;
-        state.chosen.take().inspect(|chosen| chosen.end(&call));
-        self.pool.judge(Instant::now(), &call);
+        if !std::mem::replace(&mut state.has_ended, true) {
+            state.chosen.take().inspect(|chosen| chosen.end(&call));
+            self.pool.judge(Instant::now(), &call);
+        }
     }
 }
 
