@@ -59,7 +59,7 @@ fn collect(folder: &Path, found: &mut Vec<Source>) {
     let entries = fs::read_dir(folder).expect("a folder of the workspace can be read");
     for entry in entries.filter_map(Result::ok) {
         let path = entry.path();
-        if path.ends_with("node_modules") {
+        if path.ends_with("node_modules") || path.ends_with("target") {
             continue;
         }
         if path.is_dir() {
