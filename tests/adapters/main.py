@@ -27,6 +27,7 @@ CASES = [*healthy.cases(), *sick.cases(), *streams.cases(), *broken.cases(), *bu
 RUN_TIMEOUT = 180  # Seconds, twice the longest case.
 START_INTERVAL = 0.25  # Seconds, between the cases that mostly wait. Together, their handshakes would delay the other cases.
 
+JOBS = 9  # With more, two cores delay the server and the handshakes so much that healthy pods are slow.
 OWN_CALLER_JOBS = 4  # With more, a throttled caller would get far less than its tenth of a core.
 # The gate has each adapter once, and each kind of case and each value of the sick cases' dimensions.
 GATE_ADAPTERS = ["requests", "httpx-async", "aiohttp", "fetch-26", "agent-20", "go", "okhttp-4", "apache-5.2", "reqwest"]
@@ -142,7 +143,7 @@ if __name__ == "__main__":
     parser = argparse.ArgumentParser(prog="tests/http-adapters", description=__doc__)
     parser.add_argument("cases", nargs="*", default=["*"], help="patterns such as 'idle/*', or gate")
     parser.add_argument("--adapters", help="comma-separated patterns such as 'okhttp-*,go'")
-    parser.add_argument("--jobs", type=int, default=18, help="the cases that run at once, besides those that mostly wait")
+    parser.add_argument("--jobs", type=int, default=JOBS, help="the cases that run at once, besides those that mostly wait")
     parser.add_argument("--built", type=Path, required=True, help=argparse.SUPPRESS)
     parser.add_argument("--programs", type=Path, required=True, help=argparse.SUPPRESS)
     # It warns of each write to a connection that a case has cut.
