@@ -25,7 +25,7 @@ from trial import Case, Trial
 
 CASES = [*healthy.cases(), *sick.cases(), *streams.cases(), *broken.cases(), *busy.cases()]
 RUN_TIMEOUT = 180  # Seconds, twice the longest case.
-START_INTERVAL = 0.25  # Seconds, between the cases that mostly wait. Together, their handshakes would delay the other cases.
+START_INTERVAL = 0.25  # Seconds, between the cases that mostly wait. Together, their handshakes would delay each other.
 
 JOBS = 9  # With more, two cores delay the server and the handshakes so much that healthy pods are slow.
 OWN_CALLER_JOBS = 4  # With more, a throttled caller would get far less than its tenth of a core.
@@ -101,7 +101,7 @@ async def run_all(stage: Stage, runs: list[Run], rows: list[known.Row], jobs: in
     # The trials of an adapter share its caller, and would delay each other.
     names = {run.adapter.name for run in runs}
     room_in_caller = {name: asyncio.Semaphore(max(2, jobs // len(names))) for name in names}
-    room_to_wait, start_delays = asyncio.Semaphore(2 * jobs), itertools.count(0, START_INTERVAL)
+    room_to_wait, start_delays = asyncio.Semaphore(3 * jobs), itertools.count(0, START_INTERVAL)
 
     async def check(run: Run) -> None:
         if run.case.mostly_waits:
@@ -120,7 +120,9 @@ async def run_all(stage: Stage, runs: list[Run], rows: list[known.Row], jobs: in
             f"{run}: {each}: {details}" for each in known.differences(rows, run.case.name, run.adapter.name, result)
         )
 
-    await asyncio.gather(*(check(run) for run in runs if not run.case.has_own_caller))
+    # Beside the other cases, the server's handshakes are often late, and an adapter then sends its test to another pod.
+    await asyncio.gather(*(check(run) for run in runs if run.case.mostly_waits))
+    await asyncio.gather(*(check(run) for run in runs if not (run.case.mostly_waits or run.case.has_own_caller)))
     room = asyncio.Semaphore(min(jobs, OWN_CALLER_JOBS))
     await asyncio.gather(*(check(run) for run in runs if run.case.has_own_caller))
     print(", ".join(f"{result.value}: {results[result]}" for result in Result))
@@ -143,7 +145,9 @@ if __name__ == "__main__":
     parser = argparse.ArgumentParser(prog="tests/http-adapters", description=__doc__)
     parser.add_argument("cases", nargs="*", default=["*"], help="patterns such as 'idle/*', or gate")
     parser.add_argument("--adapters", help="comma-separated patterns such as 'okhttp-*,go'")
-    parser.add_argument("--jobs", type=int, default=JOBS, help="the cases that run at once, besides those that mostly wait")
+    parser.add_argument(
+        "--jobs", type=int, default=JOBS, help="the cases that run at once; thrice as many of those that mostly wait"
+    )
     parser.add_argument("--built", type=Path, required=True, help=argparse.SUPPRESS)
     parser.add_argument("--programs", type=Path, required=True, help=argparse.SUPPRESS)
     # It warns of each write to a connection that a case has cut.

@@ -158,7 +158,7 @@ class Case:
     layout: Layout = field(default_factory=Layout)
     client: Mapping[str, object] = field(default_factory=dict)  # The options of the caller's `open`.
     needs_balance: bool = False
-    mostly_waits: bool = False  # For the agent. It then runs beside the other cases, and is its own twin.
+    mostly_waits: bool = False  # For the agent. Such cases run together before the others, each as its own twin.
     has_own_caller: bool = False  # It then runs after the other cases, because starting the callers would delay those.
 
 
