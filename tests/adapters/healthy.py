@@ -13,8 +13,7 @@ POOL = 4
 MEGABYTE = 1 << 20
 
 
-def does_no_harm(guarded: Trial, twin: Trial, by_chance: int = 0) -> Iterator[str]:
-    """So many attempts may fail `by_chance`, although none of the twin's has."""
+def does_no_harm(guarded: Trial, twin: Trial) -> Iterator[str]:
     if unserved := [call for call in twin.lost() if not call.is_spared]:
         yield f"the plain client lost {describe(unserved)}"
     pairs = zip(guarded.calls, twin.calls, strict=True)
@@ -24,12 +23,12 @@ def does_no_harm(guarded: Trial, twin: Trial, by_chance: int = 0) -> Iterator[st
     if repeated := [call for call in guarded.calls if sent[call.key] > max(plain[call.key], 1)]:
         yield f"sent too often: {describe(repeated)}"
     # The program's retries would hide these.
-    if guarded.errors.total() > by_chance and not twin.errors and not guarded.lost():
+    if guarded.errors and not twin.errors and not guarded.lost():
         yield f"attempts failed: {dict(guarded.errors)}"
 
 
-def counts_no_failure(guarded: Trial, twin: Trial, by_chance: int = 0) -> Iterator[str]:
-    yield from does_no_harm(guarded, twin, by_chance)
+def counts_no_failure(guarded: Trial, twin: Trial) -> Iterator[str]:
+    yield from does_no_harm(guarded, twin)
     if failures := {each["kind"]: each["calls"] for each in guarded.status["failures"] if each["counts"]}:
         yield f"the agent counted failures: {failures}; attempts failed with {dict(guarded.errors)}"
 
@@ -47,18 +46,18 @@ def leaves_out_the_queue(guarded: Trial, twin: Trial) -> Iterator[str]:
 
 
 async def serial_calls(trial: Trial) -> None:
-    """Connections count from the second call. On a busy machine, the first may take a late address for a silent one."""
-    await trial.serial(1, pause=1)
-    trial.service.connections = 0
     await trial.serial(20)
 
 
 async def bursts_after_idleness(trial: Trial, **options: Any) -> None:
-    """A retry can meet another dead connection, so a call may need an attempt for each."""
-    for _ in range(2):
+    """A retry can meet another dead connection, so a call may need an attempt for each.
+
+    In a burst, that depends on a race. The last call is alone, so it meets them in both trials.
+    """
+    for _ in range(3):
         await trial.burst(15, delay=0.2, attempts=16, **options)
         await asyncio.sleep(IDLE_LIMIT + 1)
-    await trial.burst(15, delay=0.2, attempts=16, **options)
+    await trial.serial(1, attempts=16, **options)
 
 
 async def long_queue(trial: Trial) -> None:
@@ -175,12 +174,10 @@ def cases() -> Iterator[Case]:
     yield from over_both(_case("serial-calls", serial_calls, keeps_connections, serial=1))
     yield _case("guard-for-each-call", serial_calls, keeps_connections, guard="each")
     methods: dict[str, dict[str, Any]] = {"get": {}, "post": {"upload": 10, "source": "once"}}
-    # Whether a client's own retry meets another dead connection is a race. Without those retries, 30 attempts would fail.
-    judge = partial(counts_no_failure, by_chance=15)
     for idle in (Idle.CLOSED, Idle.CLOSED_UNNOTICED, Idle.FORGOTTEN):
         for method, options in methods.items():
             script = partial(bursts_after_idleness, **options)
-            yield from over_both(Case(f"idle/{idle.value}/{method}", script, judge, Layout(idle=idle)))
+            yield from over_both(Case(f"idle/{idle.value}/{method}", script, counts_no_failure, Layout(idle=idle)))
     yield _case("queue/long", long_queue, leaves_out_the_queue, pool=POOL)
     yield _case("queue/beside-streams", queue_beside_streams, leaves_out_the_queue, pool=POOL)
     blockers: dict[str, dict[str, Any]] = {
