@@ -202,6 +202,12 @@ defaults:
     # call asks the agent.
     max_concurrent: off
 
+    # The calls that all hosts of the cluster may send together, such as
+    # {calls: 600, per: 1m}, or off. With scope: host, each host has the whole
+    # limit. Endpoints share the limit of their parent. With a limit, every call
+    # asks the agent.
+    rate_limit: off
+
     # Limits calls while earlier ones are overdue, and reduces the traffic to an
     # overloaded service, both without a trip. It needs no timeout or pool size.
     adaptive_concurrency: on
@@ -218,7 +224,8 @@ defaults:
     # The share of rejections that is enforced. The other calls are allowed and
     # counted as "would have rejected". 0% is shadow mode: it tests a policy
     # without affecting calls, and applies to a path regardless of its
-    # ancestors' policies. It also suspends timeout and max_concurrent.
+    # ancestors' policies. It also suspends timeout, max_concurrent and
+    # rate_limit.
     enforce: 100%
 
     # Whether all regions of a fleet call the same service, such as a payment

@@ -7,7 +7,7 @@
 //! **Invariant:** nothing but [`Config::load_tree`] makes a policy from text, so that what the core is given was checked.
 
 use std::borrow::Cow;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use crate::core::checks::CHECKS_MAX;
@@ -15,7 +15,7 @@ use crate::core::name::ServiceName;
 use crate::core::policy::{Policy, PolicyResolver, ResolvedPolicy};
 
 use self::policy::layer::IN_A_POLICY;
-use self::policy::services::{Listed, Services};
+use self::policy::services::{Listed, NamedLayer, Services};
 use self::yaml::encoding::decoded;
 use self::yaml::error::Findings;
 use self::yaml::section::{Found, one_of};
@@ -217,6 +217,13 @@ impl Config {
     /// The services that the file names, in the order of the file.
     pub fn names(&self) -> impl Iterator<Item = &str> {
         self.services.layers().iter().skip(1).map(|entry| entry.name.as_str()).filter(|name| !name.ends_with('*'))
+    }
+
+    /// The services for which the file names a `rate_limit`, in the agent's own namespace unless the key has one.
+    pub fn limited_names(&self) -> BTreeSet<ServiceName> {
+        let is_limited = |layer: &&NamedLayer| layer.written.rate_limit.as_ref().is_some_and(|of| of.value.is_some());
+        let keys = self.services.layers().iter().skip(1).filter(is_limited).filter(|layer| !layer.name.ends_with('*'));
+        keys.filter_map(|layer| self.naming(None).service(ServiceName::parse(&layer.name).ok()?)).collect()
     }
 
     /// How far the agent may change a service's policy by what it has learned; `None` if not at all.

@@ -34,6 +34,7 @@ mod overrides;
 mod proxies;
 mod publish;
 mod queries;
+mod rate_limits;
 mod recording;
 mod reductions;
 mod rejections;
@@ -174,6 +175,7 @@ pub struct Driver {
     datagrams: Option<Arc<dyn Datagrams>>,
     fallback_usage: FallbackUsage,
     claims: claims::Claims,
+    limit_exchange: rate_limits::LimitExchange,
     warnings: Warnings,
     overrides: OverrideRegister,
     /// When an override was last refused at the limit.
@@ -301,6 +303,7 @@ impl Driver {
             datagrams: None,
             fallback_usage: FallbackUsage::default(),
             claims: claims::Claims::default(),
+            limit_exchange: rate_limits::LimitExchange::default(),
             warnings: Warnings::default(),
             overrides: OverrideRegister::default(),
             overrides_refused_at: None,

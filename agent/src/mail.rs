@@ -7,6 +7,7 @@ mod instances;
 mod lines;
 mod proxies;
 mod reports;
+mod shares;
 mod views;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -44,6 +45,7 @@ pub use self::instances::{Choices, InstanceCalls, PendingWeights};
 pub use self::lines::{AgentRole, LineExchange, LineReply, LineRequest, Terms, Ticket, UsedCounts};
 pub use self::proxies::{PermittedCall, ProxiedCalls, ProxyMail};
 pub use self::reports::{ReportFields, ReportedCalls};
+pub use self::shares::{LimitReport, LimitReports};
 pub use self::views::{HistoryKind, HistoryRequest, Roster, RosterHost, ViewMail};
 pub use crate::core::calls::progress::Progress;
 pub use crate::core::outcome::Call;
@@ -172,6 +174,10 @@ pub enum ToPeers {
         service: ServiceName,
         calls: LatestCalls,
     },
+    Shares {
+        to: Vec<SocketAddr>,
+        reports: LimitReports,
+    },
     Pool {
         to: Vec<SocketAddr>,
         report: Box<RegionReport>,
@@ -233,6 +239,8 @@ pub enum GossipNews {
     /// All known peers in order of id, replacing the previous list. Sent on every change, and once a second while there
     /// are peers, to refresh the ages.
     Members(Vec<MemberView>),
+    /// A peer's reports on rate limits.
+    Shares(LimitReports),
     /// A peer's digest of one service.
     Report {
         peer_report: Box<PeerReport>,

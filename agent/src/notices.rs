@@ -22,6 +22,7 @@ pub enum Source {
     Policies,
     Fallbacks,
     Claims,
+    RateLimits,
     Limits,
     Gossip,
     Members,

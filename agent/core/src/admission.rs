@@ -13,6 +13,7 @@ mod job_pace;
 mod limit;
 mod outlook;
 pub(crate) mod overdue;
+pub(crate) mod rate;
 mod request;
 pub(crate) mod state;
 mod turn;
@@ -28,12 +29,14 @@ pub use outlook::{Located, Outlook};
 pub(crate) use request::{Host, Request};
 
 /// The first refusal that is enforced answers the call.
-const LIMITS: [&dyn Limit; 5] = [
+const LIMITS: [&dyn Limit; 6] = [
     // A trip or an override explains more than any limit, and has the longest retry time.
     &state::State,
     // Calls that hang also fill `max_concurrent`, so the hang is the better reason.
     &overdue::Overdue,
     &concurrency::Concurrency,
+    // A call that another limit refuses is no demand for a share of the rate.
+    &rate::Rate,
     // The rest share out the permits that the limits above allow.
     &job_pace::JobPace,
     &turn::Turn,
@@ -72,6 +75,9 @@ impl Decision {
             for _ in 0..self.refusals.draws[level] {
                 services.at_mut(*slot).breaker.count_refusal();
             }
+        }
+        if let Err(by) = &self.answer {
+            LIMITS.iter().for_each(|limit| limit.rejected(services, request, by));
         }
     }
 }

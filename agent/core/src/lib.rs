@@ -8,8 +8,8 @@
 //!    latency, and `reason` explains its state.
 //! 3. `recovery` has the shared probes and the ramp. `backlog` judges calls in flight. `breaker` is the state machine of
 //!    one service.
-//! 4. `digest` is what hosts send each other, and `members` describes the peers. `services` stores all tracked services,
-//!    with their permits and openings.
+//! 4. `digest` is what hosts send each other, and `members` describes the peers. `rate_limit` divides a limit among
+//!    them. `services` stores all tracked services, with their permits and openings.
 //! 5. `cluster` pools the reports of peers, and decides when a service enters or leaves an opening.
 //! 6. `admission` decides each call. `registry` is the entry point: it routes calls, reports, gossip and time to all
 //!    of the above.
@@ -41,6 +41,7 @@ pub mod outage;
 pub mod outcome;
 pub mod policy;
 pub mod proxy;
+pub mod rate_limit;
 pub mod reason;
 pub mod recovery;
 pub mod registry;

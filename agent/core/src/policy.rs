@@ -5,11 +5,14 @@
 //! window and 20 calls, Envoy's 30 s), with leases and jitter on, because their absence is what users of other breakers
 //! report most.
 
+mod rate_limit;
+
 use std::sync::Arc;
 use std::time::Duration;
 
 use super::name::ServiceName;
 use super::outcome::{Call, Kind, Outcome};
+pub use rate_limit::{RateLimit, Scope};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Policy {
@@ -40,6 +43,8 @@ pub struct Policy {
     pub timeout: Option<Duration>,
     /// How many calls may be in flight at a time on this host; `None` for any number.
     pub max_concurrent: Option<u64>,
+    /// The rate limit, and the number of segments of the names that have it. Deeper names share their ancestor's.
+    pub rate_limit: Option<(RateLimit, usize)>,
     /// Whether overdue calls and overload limit calls without a trip.
     pub adaptive_concurrency: bool,
     /// Whether sick instances get fewer calls than their siblings.
@@ -313,6 +318,13 @@ impl std::fmt::Display for Rate {
 }
 
 impl Policy {
+    /// The limit that a service with this policy has of its own.
+    #[inline]
+    pub fn rate_limit_of(&self, service: &ServiceName) -> Option<RateLimit> {
+        let (limit, segments) = self.rate_limit?;
+        (service.as_str().split('/').count() == segments).then_some(limit)
+    }
+
     /// Returns the slow-call threshold of each active rule that depends on latency.
     pub fn slow_limits(&self) -> impl Iterator<Item = Duration> + use<> {
         let Conditions { slow_call_rate, average_response_time, slow_call_duration, .. } = &self.conditions;
@@ -386,6 +398,7 @@ impl Default for Policy {
             ramp: RampPlan::Adaptive,
             timeout: None,
             max_concurrent: None,
+            rate_limit: None,
             adaptive_concurrency: true,
             instance_weights: true,
             eject_slow_instances: false,

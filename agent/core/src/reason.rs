@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::outcome::Kind;
-use super::policy::Rate;
+use super::policy::{Rate, RateLimit};
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Reason {
@@ -52,6 +52,8 @@ pub enum Reason {
     PermitsOut,
     #[error("{} in flight (max_concurrent)", many(.most, "call"))]
     Saturated { most: u64 },
+    #[error("the limit of {0} is reached (rate_limit)")]
+    RateLimited(RateLimit),
     #[error("{} overdue (no answer after {})", many(.calls, "call"), rounded(.after))]
     CallsOverdue { calls: u64, after: Duration },
     #[error("calls are overdue on {hosts} of {callers} hosts")]
@@ -202,6 +204,7 @@ impl Reason {
             Self::ProbesOut { .. } => "probes_out",
             Self::PermitsOut => "permits_out",
             Self::Saturated { .. } => "max_concurrent",
+            Self::RateLimited(_) => "rate_limited",
             Self::CallsOverdue { .. } | Self::OverdueOnPeers { .. } => "calls_overdue",
             Self::PoolFull { .. } => "pool_full",
             Self::PoolWait => "pool_wait",
@@ -239,6 +242,7 @@ impl Reason {
         matches!(
             self,
             Self::Saturated { .. }
+                | Self::RateLimited(_)
                 | Self::CallsOverdue { .. }
                 | Self::OverdueOnPeers { .. }
                 | Self::PoolFull { .. }
@@ -254,7 +258,12 @@ impl Reason {
     pub fn is_shortage(&self) -> bool {
         matches!(
             self,
-            Self::Ramping { .. } | Self::RampBusy { .. } | Self::Saturated { .. } | Self::WaitingTurn | Self::Paced(_)
+            Self::Ramping { .. }
+                | Self::RampBusy { .. }
+                | Self::Saturated { .. }
+                | Self::RateLimited(_)
+                | Self::WaitingTurn
+                | Self::Paced(_)
         )
     }
 

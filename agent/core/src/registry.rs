@@ -16,6 +16,7 @@ mod in_flight;
 mod inheritance;
 mod instance_failures;
 mod probe_rounds;
+mod rate_limits;
 mod report;
 mod unused;
 mod waiting;
@@ -30,6 +31,7 @@ use super::cluster::peers::Peers;
 use super::cluster::{Cluster, ClusterSettings, ClusterView};
 use super::digest::{Alert, FailureDigest};
 use super::name::ServiceName;
+use super::rate_limit::OutgoingReport;
 use super::reason::Reason;
 use super::services::SlotId;
 use super::services::inheritance::Inheritance;
@@ -82,6 +84,8 @@ pub struct Effects {
     pub decided: Vec<SlotId>,
     /// Limits on overdue calls that have begun, with their reason, or ended.
     pub limits: Vec<(ServiceName, Option<Reason>)>,
+    /// Reports on rate limits for peers, in order.
+    pub shares: Vec<OutgoingReport>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -149,8 +153,12 @@ pub struct UnknownPermit;
 
 impl Registry {
     pub fn new(settings: Settings) -> Self {
+        let mut services = Services::new(settings.services_max, settings.index_seed, settings.cluster.guards);
+        if !settings.cluster.is_alone {
+            services.rate_limits.membership.discovers_until = MonoTime::START + settings.cluster.reach.reachable_for;
+        }
         Self {
-            services: Services::new(settings.services_max, settings.index_seed, settings.cluster.guards),
+            services,
             cluster: Cluster::new(settings.cluster),
             inheritance: Inheritance::default(),
             permits: Permits::default(),
@@ -217,7 +225,11 @@ impl Registry {
     pub fn deadline(&self) -> Option<MonoTime> {
         let of_service = self.services.deadline().map(|(at, _)| at);
         let review = self.reviews.first().map(|(at, _)| *at);
-        [of_service, review, self.cluster.deadline(), self.permits.deadline()].into_iter().flatten().min()
+        let of_rate_limits = self.services.rate_limits.deadline();
+        [of_service, review, self.cluster.deadline(), self.permits.deadline(), of_rate_limits]
+            .into_iter()
+            .flatten()
+            .min()
     }
 
     /// Fires all due timers in order, each at its own time.
@@ -230,6 +242,8 @@ impl Registry {
 
     #[cold]
     fn catch_up(&mut self, context: &mut Context<'_>) {
+        // Missed reviews are not made up for, because no peer has heard their claims.
+        self.services.rate_limits.review(context.now, &self.cluster.settings.me, &mut self.effects.shares);
         while let Some(at) = self.deadline().filter(|at| *at <= context.now) {
             let mut then = context.of(at, Caller::Nobody);
             // Leases first: a probe whose caller has vanished is a failed probe, not one that HalfOpen waited for in vain.

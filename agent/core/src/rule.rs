@@ -104,6 +104,7 @@ impl Reason {
                 most.to_string(),
                 &["max_concurrent"],
             ),
+            Self::RateLimited(limit) => Rule { limit: Some(limit.to_string()), ..Rule::of_keys(&["rate_limit"]) },
             Self::CallsOverdue { calls, after } => Rule {
                 measured: Some(format!("{} without an answer after {}", many(calls, "call"), rounded(after))),
                 limit: service.backlogs.describe_limit(),

@@ -33,6 +33,7 @@ use super::breaker::state::StateKind;
 use super::guards::Guards;
 use super::name::{NameError, ServiceName};
 use super::policy::PolicyResolver;
+use super::rate_limit::RateLimits;
 use super::time::MonoTime;
 use index::{HashSeed, NameIndex};
 use users::Caller;
@@ -58,6 +59,8 @@ pub struct Services {
     serial: u32,
     /// Slots freed by eviction since the registry last drained this list.
     pub vacated: Vec<SlotId>,
+    /// These are kept by name, so that an eviction forgives no debt.
+    pub rate_limits: RateLimits,
 }
 
 /// What every operation needs from outside.

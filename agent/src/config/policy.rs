@@ -15,6 +15,7 @@ pub(super) mod latency;
 pub(super) mod layer;
 pub(super) mod normalization;
 pub(super) mod ramp;
+pub(super) mod rate_limit;
 pub(super) mod services;
 pub(super) mod targets;
 pub(super) mod tuning;

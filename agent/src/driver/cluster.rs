@@ -37,6 +37,7 @@ impl Driver {
             GossipNews::Instances { host, service, evidence } => self.receive_instances(now, host, &service, evidence),
             GossipNews::LatestCalls { host, service, calls } => self.receive_latest_calls(now, &host, &service, calls),
             GossipNews::Faults { host, service, faults } => self.receive_faults(now, host, &service, faults),
+            GossipNews::Shares(reports) => self.receive_shares(now, reports),
             GossipNews::Keys { host, status } => self.receive_keys(host, &status),
             GossipNews::Report { peer_report, way } => registry.receive(&mut context, &peer_report, way),
             GossipNews::Withdrawn { host, service } => registry.withdrawn(&mut context, &host, &service),
@@ -52,10 +53,11 @@ impl Driver {
             }
             GossipNews::Members(members) => {
                 registry.update_members(&mut context, members.iter().map(MemberView::host).collect());
-                let peers = self.engine.registry.peers();
                 let before = self.engine.members.update(now, members);
+                let members = &self.engine.members;
+                self.engine.registry.update_sharing_members(members.peers(), &members.missing().replaced());
+                let peers = self.engine.registry.peers();
                 if let Some(keys) = &mut self.keys {
-                    let members = &self.engine.members;
                     keys.rotation.update_members(now, &before, members.peers(), members.missing());
                 }
                 self.health_checks.checks.retain_members(peers);

@@ -47,9 +47,12 @@ impl Driver {
             }
         }
         while let Some(permit) = self.engine.registry.permits().any_of(Holder::Connection(connection.0)) {
-            let outcome = match self.engine.registry.service_of(permit).zip(self.engine.registry.permits().peek(permit))
-            {
-                Some((service, held)) if is_excused(self.engine.services(), service, held.since) => Outcome::Cancelled,
+            let registry = &mut self.engine.registry;
+            let outcome = match registry.service_of(permit).cloned().zip(registry.permits().peek(permit).copied()) {
+                Some((service, held)) if is_excused(registry.services(), &service, held.since) => {
+                    registry.charge_sent(now, service.as_str(), held.class);
+                    Outcome::Cancelled
+                }
                 _ => Outcome::Abandoned,
             };
             self.end_call(now, asker, permit, &Call::of(outcome)).ok();

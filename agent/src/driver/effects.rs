@@ -24,6 +24,7 @@ impl Driver {
         self.write_decisions(now);
         self.engine.push_alerts(now);
         self.push_drill_alerts(now);
+        self.push_shares();
         for notice in std::mem::take(&mut self.engine.registry.effects().host) {
             self.engine.observe(now, Observed::Host(&notice));
             self.engine.log_host_notice(notice);

@@ -92,11 +92,17 @@ const PROXIES: [ProxyKind; 3] = [ProxyKind::HaProxy, ProxyKind::Envoy, ProxyKind
 const SHOWN_FOR: Duration = Duration::from_secs(60);
 
 /// Limits that leave calls unprotected come first.
-const LIMITS: [Limit; 21] = [
+const LIMITS: [Limit; 22] = [
     Limit {
         code: "limit_untracked_calls",
         gauge: Gauge::Counter(|driver| driver.engine.registry.untracked()),
         text: "calls are allowed without a breaker, because the service table or the permit table is full",
+    },
+    Limit {
+        code: "limit_rate_limits",
+        gauge: Gauge::Time(|driver| driver.engine.services().rate_limits.full_at()),
+        text: "too many names with a rate_limit are in use, so calls to further ones are not limited; set it on fewer \
+               names or patterns",
     },
     Limit {
         code: "limit_services",

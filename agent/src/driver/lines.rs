@@ -124,7 +124,7 @@ impl Driver {
             LineRequest::Claim { service, application } => self.claims.add(turn.connection, &service, &application),
             LineRequest::Sync => return Some(LineReply::Synced),
             LineRequest::Caller { name } => drop(self.request(turn, Request::Introduce { service: name })),
-            LineRequest::SecondAttempt(attempt) => self.count_second_attempt(&attempt),
+            LineRequest::SecondAttempt(attempt) => self.count_second_attempt(turn.now, &attempt),
             LineRequest::Serves { service } => self.add_served(turn.connection, &service),
             LineRequest::Used { service, counts } => self.used_line(turn, &service, counts),
             LineRequest::Report { service, ticket, call } => self.report_line(turn, &service, ticket, call, 1),

@@ -71,6 +71,7 @@ impl Driver {
             modified
         });
         self.check_limits(now);
+        self.compare_rate_limits(now);
         self.engine.notices.update(Source::Members, Vec::from_iter(self.engine.members.notice(now)), now);
         self.maintain_fleet(now);
         self.engine.published_at = now;

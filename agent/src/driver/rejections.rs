@@ -39,6 +39,8 @@ impl Driver {
         let (recorder, host) = self.recording(now);
         if matches!(by, RejectedBy::Drill) {
             recorder.record_drilled(host, service, calls);
+        } else if matches!(by, RejectedBy::Rule(_, Reason::RateLimited(_))) {
+            self.engine.registry.count_rate_limited(service, calls);
         } else {
             let spared_ppm = recorder.record_rejections(host, service, calls);
             self.engine.counters.failures_spared_ppm.add(spared_ppm);

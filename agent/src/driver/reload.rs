@@ -138,6 +138,8 @@ impl Driver {
         self.engine.config = Arc::new(config);
         self.engine.outlets.config.send_replace(Arc::clone(&self.engine.config));
         self.engine.registry.set_cluster_settings(self.engine.cluster_settings());
+        let (registry, context) = self.engine.context(now);
+        registry.apply_rate_limits(&context);
         self.health_checks.plan(&mut self.engine, now);
         self.advance_drill(now);
         answers.extend(self.rollout.take().into_iter().flat_map(|earlier| earlier.answers));

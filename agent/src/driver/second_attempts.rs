@@ -1,12 +1,18 @@
-//! Counts the second attempts that libraries have made. No decision depends on them.
+//! Counts the second attempts that libraries have made. An overtaken attempt returns its permit, but a rate limit must
+//! still count it.
 
 use breaker_client::views::SecondAttempts;
 use breaker_client::wire::instances::SecondAttempt;
 
 use super::Driver;
+use crate::core::calls::wait::WaitClass;
+use crate::core::time::MonoTime;
 
 impl Driver {
-    pub(super) fn count_second_attempt(&mut self, attempt: &SecondAttempt) {
+    pub(super) fn count_second_attempt(&mut self, now: MonoTime, attempt: &SecondAttempt) {
+        if attempt.is_late {
+            self.engine.registry.charge_sent(now, &attempt.service, WaitClass::Immediate);
+        }
         let services = self.engine.services();
         if let Some(view) = services.view(&attempt.service) {
             self.recorder.record_second_attempt(services, &view.name, attempt.is_late, attempt.has_saved);

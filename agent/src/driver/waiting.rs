@@ -25,7 +25,7 @@ impl Driver {
             }
             WaitMessage::Report(report) => return self.take_queue(now, connection, &report),
             WaitMessage::Choice(report) => return self.take_choices(now, connection, report.into()),
-            WaitMessage::SecondAttempt(attempt) => return self.count_second_attempt(&attempt),
+            WaitMessage::SecondAttempt(attempt) => return self.count_second_attempt(now, &attempt),
             WaitMessage::Lookup(lookup) => return self.take_lookup(now, &lookup),
             WaitMessage::Testing { service, instance } => return self.take_test(now, &service, &instance),
             WaitMessage::Lag { delay_us } => return self.take_lag(now, connection, Duration::from_micros(delay_us)),

@@ -1,5 +1,5 @@
 //! The query plane: direct messages that replicate overrides and incidents, and carry the reports of cluster views,
-//! evidence on instances, and the urgent news of a fleet.
+//! evidence on instances, the shares of rate limits, and the urgent news of a fleet.
 //!
 //! It keeps no state. The driver repeats replication messages that get lost, and views repeat their questions.
 //!
@@ -24,6 +24,7 @@ use super::wire::instances::{WireFaults, WireInstances, WireLatestCalls};
 use super::wire::overrides::WireReplication;
 use super::wire::report_names;
 use super::wire::reports::{from_tagged, to_tagged};
+use super::wire::shares::WireShares;
 use crate::history::host_report::{
     Cursor, HostHistory, Question, ReportFormat, ReportMessage, ReportPage, ReportPeer, Scope,
 };
@@ -70,6 +71,7 @@ enum QueryMessage {
     QueuedInstances(WireInstances),
     Faults(WireFaults),
     LatestCalls(WireLatestCalls),
+    Shares(WireShares),
 }
 
 impl QueryTask {
@@ -102,6 +104,11 @@ impl QueryTask {
                     }
                     ToPeers::LatestCalls { to, host, service, calls } => {
                         self.send(&to, &QueryMessage::LatestCalls(WireLatestCalls::of(&host, &service, calls))).await;
+                    }
+                    ToPeers::Shares { to, reports } => {
+                        for message in WireShares::split(&reports) {
+                            self.send(&to, &QueryMessage::Shares(message)).await;
+                        }
                     }
                     ToPeers::Copies { to, message } => {
                         self.send(&[to], &QueryMessage::Copies(copies::to_bytes(message))).await;
@@ -190,6 +197,7 @@ impl QueryMessage {
             Self::QueuedInstances(instances) => instances.into_news(true)?,
             Self::Faults(faults) => faults.into_news()?,
             Self::LatestCalls(calls) => calls.into_news()?,
+            Self::Shares(shares) => GossipNews::Shares(shares.into_reports()?),
             Self::Pool(pool) => GossipNews::Pool(pool.into_report().ok()?.into()),
             Self::Outages(outages) => GossipNews::Outages { from, outages: outages.into_outages().ok()? },
         })

@@ -18,4 +18,5 @@ mod reductions;
 mod rejections;
 pub(super) mod report_names;
 pub(super) mod reports;
+pub(super) mod shares;
 pub(super) mod varint;

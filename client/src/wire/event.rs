@@ -105,10 +105,11 @@ pub const OUTLIER: &str = "outlier";
 /// The code of the event that clears such an instance.
 pub const OUTLIER_OVER: &str = "outlier_over";
 
-const LIMIT_CODES: [&str; 9] = [
+const LIMIT_CODES: [&str; 10] = [
     "pool_full",
     "calls_overdue",
     "max_concurrent",
+    "rate_limited",
     "permits_out",
     "unconfirmed",
     "waiting_turn",

@@ -22,6 +22,7 @@ pub struct Enforcement {
 pub const STATE: Enforcement = Enforcement { partial: Partial::Published, is_adaptive: false, rejects: true };
 pub const OVERDUE: Enforcement = Enforcement { partial: Partial::Share, is_adaptive: true, rejects: true };
 pub const CONCURRENCY: Enforcement = Enforcement { partial: Partial::All, is_adaptive: false, rejects: true };
+pub const RATE: Enforcement = CONCURRENCY;
 pub const TURN: Enforcement = Enforcement { partial: Partial::All, is_adaptive: false, rejects: false };
 /// The pace of jobs, and the wait before overdue calls reject new ones.
 pub const DELAY: Enforcement = Enforcement { partial: Partial::All, is_adaptive: true, rejects: false };
@@ -35,7 +36,7 @@ enum Partial {
     Published,
     /// That share, of the calls that no other refusal has spared.
     Share,
-    /// All, because the limit protects the application and not the service.
+    /// All, because the limit is exact, or protects the application and not the service.
     All,
 }
 

@@ -23,6 +23,8 @@ pub(super) trait Limit {
 
     fn granted(&self, _services: &mut Services, _request: &Request) {}
 
+    fn rejected(&self, _services: &mut Services, _request: &Request, _by: &Rejected) {}
+
     fn ended(&self, _called: &mut Service, _now: MonoTime, _call: &Call, _calls: u32) {}
 
     /// Returns the first refusal along the path that is enforced.

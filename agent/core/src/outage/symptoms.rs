@@ -233,6 +233,7 @@ impl Run {
 impl From<&Service> for Counts {
     fn from(service: &Service) -> Self {
         let (Totals { ended, rejected, .. }, (timed, took_us)) = (service.totals, service.answered);
+        let rejected = rejected.saturating_sub(service.rate_limited);
         let succeeded = ended.succeeded + ended.ignored;
         Self { succeeded, failed: ended.unsuccessful(), timed_out: ended.timed_out, rejected, timed, took_us }
     }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use super::held_slots::Borrower;
 use super::{Registry, ReportFate, Reported, UnknownPermit};
 use crate::admission::discount::{Discount, Effect, interpret};
-use crate::admission::{self, concurrency, state};
+use crate::admission::{self, concurrency, rate, state};
 use crate::breaker::notice::Notice;
 use crate::breaker::state::{State, StateKind};
 use crate::breaker::{Disposition, Grant, Settled};
@@ -14,6 +14,7 @@ use crate::calls::spans::Span;
 use crate::digest::Urgency;
 use crate::outcome::{Call, Outcome, Sequence};
 use crate::policy::Policy;
+use crate::rate_limit::CallEvent;
 use crate::services::SlotId;
 use crate::services::permits::{Holder, Permit, PermitId};
 use crate::services::users::Caller;
@@ -55,6 +56,9 @@ impl Registry {
         let path = self.services.path(permit.service);
         // An abandoned call may count as cancelled too, but it did wait for the service.
         let is_returned = call.outcome == Outcome::Cancelled;
+        if is_returned {
+            rate::record(&mut self.services, context.now, path, permit.class, CallEvent::Refunded);
+        }
         let (reported, out) = (call, context.now.since(permit.since));
         let call = interpret(&self.services, context.now, path, reported, out);
         path.record_abandoned(&mut self.services, context.now, reported, out, 1);
@@ -90,6 +94,7 @@ impl Registry {
             return Ok(Reported::default());
         };
         let path = self.services.path(slot);
+        self.charge_unpermitted(context.now, path, call, calls);
         let (reported, call) = (call, interpret(&self.services, context.now, path, call, Duration::ZERO));
         path.record_abandoned(&mut self.services, context.now, reported, Duration::ZERO, calls);
         self.register_user(context, path);
@@ -133,6 +138,7 @@ impl Registry {
         let now = context.now;
         let Some(slot) = self.services.find(name) else { return Reported { counted: Some(0), is_unenforced: false } };
         let path = self.services.path(slot);
+        self.charge_unpermitted(now, path, call, calls);
         let is_unenforced = self.note_unenforced(now, path, call, calls);
         self.end_unpermitted(context, path, call, calls);
         self.count_ended(context.now, path, call, calls);

@@ -39,7 +39,7 @@ pub struct JobPace {
     accepted: u32,
     /// The share that is throttled at any rate, and until when that applies.
     tolerated: (Rate, MonoTime),
-    limit: Option<RateLimit>,
+    limit: Option<PaceLimit>,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -51,7 +51,7 @@ struct Sample {
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-struct RateLimit {
+struct PaceLimit {
     rate: u32,
     bucket: TokenBucket,
     /// When a job was last refused.
@@ -87,7 +87,7 @@ impl JobPace {
     /// Why jobs are paced, even if the next call is due.
     pub fn cause(mut self, now: MonoTime, totals: &Totals) -> Option<Reason> {
         self.review(now, totals);
-        if self.failures >= FAILURES { Some(KEEPS_FAILING) } else { self.limit.as_ref().map(RateLimit::cause) }
+        if self.failures >= FAILURES { Some(KEEPS_FAILING) } else { self.limit.as_ref().map(PaceLimit::cause) }
     }
 
     /// Why the next call of a job is not due yet.
@@ -96,7 +96,7 @@ impl JobPace {
         if self.failures >= FAILURES && now < self.last_sent + pause {
             return Some(KEEPS_FAILING);
         }
-        self.limit.as_ref().filter(|limit| !limit.bucket.allows(false)).map(RateLimit::cause)
+        self.limit.as_ref().filter(|limit| !limit.bucket.allows(false)).map(PaceLimit::cause)
     }
 
     /// Records a job's refusal. `stopped_since` is set unless the cause is a lack of capacity.
@@ -143,7 +143,7 @@ impl JobPace {
             self.limit.iter_mut().filter(|limit| limit.quota.is_some()).for_each(|limit| limit.needed_at = now);
         } else {
             self.end_sample_if_due(now, Sample::of(totals));
-            let kept_for = |limit: &RateLimit| if limit.quota.is_some() { QUOTA_FOR } else { SAMPLE };
+            let kept_for = |limit: &PaceLimit| if limit.quota.is_some() { QUOTA_FOR } else { SAMPLE };
             self.limit.take_if(|limit| now.since(limit.needed_at) > kept_for(limit));
         }
         if let Some(limit) = &mut self.limit {
@@ -193,13 +193,13 @@ impl JobPace {
             let most = self.limit.and_then(|limit| limit.tested_at).map_or(u32::MAX, |rate| rate.saturating_mul(2));
             let rate = percent_of(accepted.max(self.accepted).min(most), CUT_TO).max(FIRST_QUOTA_MIN);
             self.limit =
-                Some(RateLimit { rate, needed_at: now, quota: Some(Quota::default()), ..RateLimit::default() });
+                Some(PaceLimit { rate, needed_at: now, quota: Some(Quota::default()), ..PaceLimit::default() });
         }
         (self.sample_began, self.before_sample, self.accepted) = (now, totals, accepted);
     }
 }
 
-impl RateLimit {
+impl PaceLimit {
     fn cause(&self) -> Reason {
         Reason::Paced(if self.quota.is_some() { "calls were throttled" } else { "they are resuming" })
     }

@@ -26,7 +26,7 @@ use crate::calls::totals::Totals;
 use crate::latency::Latency;
 use crate::name::ServiceName;
 use crate::outcome::{Call, Outcome};
-use crate::policy::{DEFAULT_ERROR_RATE, Rate, ResolvedPolicy};
+use crate::policy::{DEFAULT_ERROR_RATE, Rate, RateLimit, ResolvedPolicy};
 use crate::reason::Reason;
 use crate::recovery::opaque_failures::OpaqueFailures;
 use crate::recovery::probe_round::ProbeRound;
@@ -90,6 +90,8 @@ pub struct Service {
     /// The next failures that are confined to an instance, and until when they are expected.
     pub instance_failures: (u32, MonoTime),
     pub totals: Totals,
+    /// The direct calls that a rate limit has rejected since this agent started.
+    pub rate_limited: u64,
     pub evidence: Box<OwnEvidence>,
 }
 
@@ -177,6 +179,7 @@ impl Service {
             application_rejects_until: MonoTime::START,
             instance_failures: Default::default(),
             totals: Totals::default(),
+            rate_limited: 0,
             evidence: Box::default(),
         }
     }
@@ -184,6 +187,11 @@ impl Service {
     /// Returns `max_concurrent` if that limit is reached.
     pub fn saturated(&self) -> Option<u64> {
         self.breaker.policy().max_concurrent.filter(|most| self.in_flight_total >= *most)
+    }
+
+    #[inline]
+    pub fn rate_limit(&self) -> Option<RateLimit> {
+        self.breaker.policy().rate_limit_of(&self.name)
     }
 
     #[inline]

@@ -87,7 +87,7 @@ impl Stand {
     pub(crate) fn context<T>(&mut self, act: impl FnOnce(&mut Registry, &mut Context<'_>) -> T) -> T {
         let Self { registry, now, caller, rng, policies, .. } = self;
         let done = act(registry, &mut Context { now: *now, caller: *caller, rng, policies });
-        let Effects { notices, alerts, host, decided, limits } = std::mem::take(registry.effects());
+        let Effects { notices, alerts, host, decided, limits, .. } = std::mem::take(registry.effects());
         self.notices.extend(notices);
         self.effects.alerts.extend(alerts);
         self.effects.host.extend(host);

@@ -66,6 +66,7 @@ impl Effective {
         layer.jitter = unwritten(policy.backoff.jitter);
         layer.timeout = unwritten(policy.timeout);
         layer.max_concurrent = unwritten(policy.max_concurrent.map(Count));
+        layer.rate_limit = unwritten(policy.rate_limit);
         layer.adaptive_concurrency = unwritten(policy.adaptive_concurrency);
         layer.instance_weights = unwritten(policy.instance_weights);
         layer.eject_slow_instances = unwritten(policy.eject_slow_instances);
@@ -128,6 +129,7 @@ fn policy(layer: &Layer) -> Policy {
         ramp: or(&layer.ramp, default.ramp),
         timeout: or(&layer.timeout, default.timeout),
         max_concurrent: or(&layer.max_concurrent, None).map(|most| most.0),
+        rate_limit: or(&layer.rate_limit, None),
         enforce: or(&layer.enforce, default.enforce),
         is_global: or(&layer.global, default.is_global),
         authority: layer.authority.as_ref().map(|written| written.value),

@@ -59,7 +59,7 @@ impl Interactions<'_> {
         candidates.filter_map(|(key, text)| Some(Note { key: key?, text })).collect()
     }
 
-    fn local_notes(&self) -> [(Option<WrittenKey>, &'static str); 7] {
+    fn local_notes(&self) -> [(Option<WrittenKey>, &'static str); 8] {
         let (layer, policy) = (&self.layer, self.policy);
         let shadow = written_key(&layer.enforce, &["enforce"]).filter(|_| policy.enforce == Rate::percent(0));
         [
@@ -77,6 +77,7 @@ impl Interactions<'_> {
             ),
             (written_key(&layer.permits, &["half_open", "permits"]), "replaces success_threshold"),
             (shadow.filter(|_| policy.max_concurrent.is_some()), "is 0%, so max_concurrent rejects no calls"),
+            (shadow.filter(|_| policy.rate_limit.is_some()), "is 0%, so rate_limit rejects and delays no calls"),
             (
                 shadow.filter(|_| policy.timeout.is_some()),
                 "is 0%, so timeout ends no calls; longer calls still count as timeouts",

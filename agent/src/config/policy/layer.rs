@@ -5,7 +5,7 @@
 //!
 //! Layers merge key by key, with two exceptions. `permits` and `success_threshold` are alternatives, so either replaces
 //! both in lower layers. A layer that switches the window between count and time discards the other kind's type, size
-//! and buckets. `fallback` and `health_check` are each replaced as a whole, because their variants share no settings.
+//! and buckets. `fallback`, `health_check` and `rate_limit` are each replaced as a whole.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -20,6 +20,7 @@ use crate::core::policy::{
 use super::fallback::Fallback;
 use super::health_check::CheckTemplate;
 use super::keywords::{OpeningWait, WindowSize, WindowType};
+use super::rate_limit::LimitAtDepth;
 use super::tuning::Tuning;
 use crate::config::yaml::error::{Findings, Position};
 use crate::config::yaml::foreign::Elsewhere;
@@ -125,6 +126,7 @@ layer! {
     ignore: Vec<Kind> = ["ignore"];
     timeout: Option<Duration> = ["timeout"];
     max_concurrent: Option<Calls> = ["max_concurrent"];
+    rate_limit: Option<LimitAtDepth> = ["rate_limit"];
     adaptive_concurrency: bool = ["adaptive_concurrency"];
     instance_weights: bool = ["instance_weights"];
     eject_slow_instances: bool = ["eject_slow_instances"];

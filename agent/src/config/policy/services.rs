@@ -13,6 +13,7 @@ use std::sync::Arc;
 
 use crate::core::name::{ServiceName, levels, namespace_of, plain_of};
 use crate::core::policy::Policy;
+use crate::core::rate_limit::NAMES_MAX;
 
 use super::contradiction::Check;
 use super::effective::Effective;
@@ -112,9 +113,21 @@ impl Services {
         let mut keys = vec![key];
         let mut layers = vec![NamedLayer { name: "defaults".to_owned(), written }];
         let mut targets = Targets::default();
+        let mut limited = 0;
         let position = listed.first().map(|first| first.position);
         for (number, listed) in (1..).zip(listed) {
-            let read = listed.circuit_breaker.as_ref().map(|found| Layer::read(found, number, findings));
+            let mut read = listed.circuit_breaker.as_ref().map(|found| Layer::read(found, number, findings));
+            if let Some((_, depth)) = read.as_mut().and_then(|layer| layer.rate_limit.as_mut()?.value.as_mut()) {
+                *depth = listed.name.split('/').count();
+                limited += 1;
+                if limited == NAMES_MAX + 1 {
+                    findings.add(
+                        listed.position,
+                        &listed.key,
+                        format!("at most {NAMES_MAX} services may set rate_limit"),
+                    );
+                }
+            }
             if let Err(wrong) = targets.insert(&listed.name, number) {
                 findings.add(listed.position, &format!("services.{}", listed.name), wrong);
             }

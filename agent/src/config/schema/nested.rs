@@ -30,6 +30,7 @@ const MAPS: &[(&str, &[Key])] = &[
     ("health_check", HEALTH_CHECK),
     ("health_check.tls", TLS),
     ("ramp", &[("steps", "The rising shares of traffic that follow the probes, such as [10%, 25%, 50%, 100%].")]),
+    ("rate_limit", RATE_LIMIT),
     ("tune", TUNE),
 ];
 
@@ -61,6 +62,12 @@ const HEALTH_CHECK: &[Key] = &[
     ("interval", "The time between two checks from one host: 100ms to 1h. Default: 30s."),
     ("timeout", "The time to connect and answer. Default: 2s, or half the interval if that is less."),
     ("unhealthy_after", "The number of consecutive failed checks that opens the breaker. Default: 3."),
+];
+
+const RATE_LIMIT: &[Key] = &[
+    ("calls", "Required: the number of calls that are allowed in each period."),
+    ("per", "Required: the period, from 1s to 1h."),
+    ("scope", "cluster if all hosts share the limit, or host if each has the whole limit. Default: cluster."),
 ];
 
 const TLS: &[Key] = &[

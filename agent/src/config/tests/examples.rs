@@ -14,7 +14,7 @@ use crate::core::cluster::Authority;
 use crate::core::outcome::Kind;
 use crate::core::policy::{
     AfterMaxWait, BackoffPlan, Conditions, HalfOpen, Jitter, KindCondition, LatencyLimit, Policy, Quantile, RampPlan,
-    Rate, Recovery, Sensitivity, Verdict, WindowShape,
+    Rate, RateLimit, Recovery, Scope, Sensitivity, Verdict, WindowShape,
 };
 
 const EXAMPLE: &str = include_str!("../../../breakerd.example.yaml");
@@ -125,6 +125,7 @@ fn the_example_file_mentions_every_key() {
 fn every_key_of_a_policy_reaches_it() {
     let policy = policy_of(
         "{failure_threshold: off, recovery_timeout: 1m, exceptions: [timeout, connect, http_503], ignore: [validation],
+          rate_limit: {calls: 90, per: 1m, scope: host},
           timeout: 2s, max_concurrent: 300, enforce: 12.5%, global: true, detection: {false_trip_every: 90d, deploy_failures: 1}, ramp: off,
           latency: {warn: {p95: 500ms}, critical: {p99: 2s}}, adaptive_concurrency: off, instance_weights: off,
           eject_slow_instances: on,
@@ -168,6 +169,7 @@ fn every_key_of_a_policy_reaches_it() {
         ramp: RampPlan::Off,
         timeout: Some(SECONDS(2)),
         max_concurrent: Some(300),
+        rate_limit: Some((RateLimit { calls: 90, per: SECONDS(60), scope: Scope::Host }, 1)),
         adaptive_concurrency: false,
         instance_weights: false,
         eject_slow_instances: true,

@@ -262,6 +262,7 @@ impl Seen {
             | GossipNews::Proxies { .. }
             | GossipNews::Waits { .. }
             | GossipNews::Claims { .. }
+            | GossipNews::Shares(_)
             | GossipNews::HostReport { .. }
             | GossipNews::Pool(_)
             | GossipNews::Outages { .. }

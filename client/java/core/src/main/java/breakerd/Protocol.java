@@ -68,7 +68,8 @@ final class Protocol {
    */
   record Rejection(String service, String state, String code, String evidence, Duration retryAfter, String reason)
       implements Serializable {
-    private static final Set<String> LIMITS = Set.of("max_concurrent", "pool_full", "pool_wait", "calls_overdue", "drill");
+    private static final Set<String> LIMITS =
+        Set.of("max_concurrent", "rate_limited", "pool_full", "pool_wait", "calls_overdue", "drill");
 
     static Rejection of(Line line, int from) {
       Duration wait = line.text(from + 4).isEmpty() ? null : Duration.of(line.number(from + 4), ChronoUnit.MICROS);
