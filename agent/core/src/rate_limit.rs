@@ -37,6 +37,8 @@ pub struct ShareReport {
     pub demand: [Option<Rate>; 3],
     /// Its calls since the previous report, less refunds: those without a wait, and those with one.
     pub new_calls: [i32; 2],
+    /// The tokens that it has left unused since the previous report, for each host with a backlog.
+    pub spare: Duration,
     /// Its calls in the last period of the limit.
     pub used: u64,
 }
@@ -188,6 +190,11 @@ impl ShareReport {
     /// Whether its host has recent calls. A report without any gives up the share.
     pub fn is_active(&self) -> bool {
         self.demand.iter().any(Option::is_some)
+    }
+
+    /// The first class of waiting calls that needs more than the whole claim.
+    fn backlog(&self) -> Option<usize> {
+        (1..self.demand.len()).find(|class| self.demand[*class] > Some(self.claim))
     }
 }
 

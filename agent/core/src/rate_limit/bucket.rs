@@ -15,12 +15,14 @@ pub(super) struct Bucket {
     pub(super) share: Rate,
     /// The highest balance.
     capacity: i64,
+    /// The tokens that it had no room for.
+    overflow: Duration,
 }
 
 impl Bucket {
     /// Returns a full bucket.
     pub(super) fn new(now: MonoTime, share: Rate, capacity: Duration) -> Self {
-        Self { balance: nanos(capacity), filled_at: now, share, capacity: nanos(capacity) }
+        Self { balance: nanos(capacity), filled_at: now, share, capacity: nanos(capacity), overflow: Duration::ZERO }
     }
 
     pub(super) fn debt(&self, now: MonoTime) -> Duration {
@@ -34,8 +36,18 @@ impl Bucket {
 
     /// Takes the tokens of `calls`, or returns them if that is negative.
     pub(super) fn charge(&mut self, now: MonoTime, limit: RateLimit, calls: i64, debt_max: Duration) {
-        let balance = self.balance(now).saturating_sub(calls.saturating_mul(nanos(limit.gap())));
-        (self.balance, self.filled_at) = (balance.clamp(-nanos(debt_max), self.capacity), now);
+        self.fill(now);
+        let balance = self.balance.saturating_sub(calls.saturating_mul(nanos(limit.gap())));
+        self.balance = balance.clamp(-nanos(debt_max), self.capacity);
+    }
+
+    pub(super) fn credit(&mut self, tokens: Duration) {
+        self.balance = self.balance.saturating_add(nanos(tokens)).min(self.capacity);
+    }
+
+    pub(super) fn take_overflow(&mut self, now: MonoTime) -> Duration {
+        self.fill(now);
+        std::mem::take(&mut self.overflow)
     }
 
     pub(super) fn resize(&mut self, now: MonoTime, share: Rate, capacity: Duration) {
@@ -46,6 +58,12 @@ impl Bucket {
     pub(super) fn convert(&mut self, now: MonoTime, from: RateLimit, to: RateLimit) {
         let debt = self.debt(now).as_nanos() * to.gap().as_nanos() / from.gap().as_nanos();
         (self.balance, self.filled_at) = (-i64::try_from(debt).unwrap_or(i64::MAX).min(nanos(to.per)), now);
+    }
+
+    fn fill(&mut self, now: MonoTime) {
+        let room = Duration::from_nanos(self.capacity.abs_diff(self.balance));
+        self.overflow += part_of(now.since(self.filled_at), self.share).saturating_sub(room);
+        (self.balance, self.filled_at) = (self.balance(now), now);
     }
 
     fn balance(&self, now: MonoTime) -> i64 {

@@ -15,9 +15,10 @@ pub(super) struct Demand {
     calls: u32,
     /// Until when a call is taken to be waiting.
     waits_until: MonoTime,
-    /// The moving average of the calls, and the latest estimate, in millionths of the limit.
+    /// In millionths of the limit: the moving average of the calls, the recent peak of that with the debt, and the
+    /// estimate for calls that wait.
     rate: u64,
-    estimate: u64,
+    peak: u64,
     backlog: u64,
 }
 
@@ -32,13 +33,18 @@ impl Demand {
 
     pub(super) fn review(&mut self, now: MonoTime, elapsed: Duration, limit: RateLimit, debt: Duration) -> Rate {
         let cost = limit.gap().saturating_mul(std::mem::take(&mut self.calls));
-        let kept = u128::from(self.rate) * SMOOTHED_OVER.as_nanos() / (SMOOTHED_OVER + elapsed).as_nanos();
         // Rates far above the limit would only take longer to fade.
-        self.rate = (kept as u64 + ppm(cost, SMOOTHED_OVER + elapsed)).min(2 * WHOLE);
-        self.backlog = if now < self.waits_until { (2 * self.estimate).max(BACKLOG_MIN) } else { self.backlog / 2 };
-        self.estimate = (self.rate + ppm(debt, REPAID_IN)).max(self.backlog).min(WHOLE);
-        Rate::of(self.estimate, WHOLE).filter(|_| self.estimate >= ESTIMATE_MIN).unwrap_or_default()
+        self.rate = (faded(self.rate, elapsed, SMOOTHED_OVER) + ppm(cost, SMOOTHED_OVER + elapsed)).min(2 * WHOLE);
+        self.peak = faded(self.peak, elapsed, PEAK_FADES_IN).max(self.rate + ppm(debt, REPAID_IN)).min(WHOLE);
+        let doubled = (2 * self.peak.max(self.backlog)).clamp(BACKLOG_MIN, WHOLE);
+        self.backlog = if now < self.waits_until { doubled } else { self.backlog / 2 };
+        let estimate = self.peak.max(self.backlog);
+        Rate::of(estimate, WHOLE).filter(|_| estimate >= ESTIMATE_MIN).unwrap_or_default()
     }
+}
+
+fn faded(value: u64, elapsed: Duration, fades_in: Duration) -> u64 {
+    (u128::from(value) * fades_in.as_nanos() / (fades_in + elapsed).as_nanos()) as u64
 }
 
 fn ppm(part: Duration, whole: Duration) -> u64 {
@@ -47,9 +53,12 @@ fn ppm(part: Duration, whole: Duration) -> u64 {
 
 const WHOLE: u64 = Rate::ALL.ppm() as u64;
 
-/// Shorter times follow a change sooner, but each move of a share leaves a part of the limit unused for one review.
+/// A debt raises the estimate at once, so these need not be shorter.
 const SMOOTHED_OVER: Duration = Duration::from_secs(1);
 const REPAID_IN: Duration = Duration::from_secs(1);
+
+/// Each move of a share leaves a part of the limit unused for one review, so shares should not follow each call.
+const PEAK_FADES_IN: Duration = Duration::from_secs(2);
 
 /// The first call of a library's queue asks at least this often.
 const ASKS_EVERY: Duration = Duration::from_millis(125);

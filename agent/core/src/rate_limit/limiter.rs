@@ -36,6 +36,8 @@ pub(super) struct Limiter {
     turn: Duration,
     /// Whether the calls without a wait need more than they get.
     is_short: bool,
+    /// Whether the peers keep leaving no room, as they do if they cannot hear each other. This host then ignores them.
+    is_crowded_out: bool,
     used: Trailing<u64, { SLICES as usize + 1 }>,
     peers: BTreeMap<HostId, Peer>,
     /// The part of the limit that this host and the peers that it hears divide.
@@ -73,6 +75,7 @@ impl Limiter {
             cluster: cluster_capacities(limit).map(|capacity| Bucket::new(now, Rate::ALL, capacity)),
             turn: Duration::ZERO,
             is_short: false,
+            is_crowded_out: false,
             used: Trailing::default(),
             peers: BTreeMap::new(),
             budget: Rate::default(),
@@ -94,16 +97,19 @@ impl Limiter {
             let share = Some(bucket.share).filter(|share| share.ppm() > 0).unwrap_or(Rate::ALL);
             bucket.shortfall(now, needed).saturating_mul(Rate::ALL.ppm()) / share.ppm()
         };
+        let cluster = |bucket: usize, needed| {
+            if self.is_crowded_out { Duration::ZERO } else { self.cluster[bucket].shortfall(now, needed) }
+        };
         let delay = if class == WaitClass::Immediate {
             // Hosts that are short keep one burst in use, so the others may take a second.
             let bursts = if self.is_short { 1 } else { 2 };
-            own(class, gap - burst).max(self.cluster[0].shortfall(now, gap - bursts * burst))
+            own(class, gap - burst).max(cluster(0, gap - bursts * burst))
         } else {
             let awaits_peers = class == WaitClass::Job && self.limit.scope == Scope::Cluster;
             let discovery = if awaits_peers { membership.discovers_until.since(now) } else { Duration::ZERO };
             // A debt beyond the burst is from calls without a permit, which these calls may have enclosed.
             let repayment = own(WaitClass::Immediate, -burst);
-            own(class, 0).max(self.cluster[1].shortfall(now, nanos(self.turn))).max(discovery).max(repayment)
+            own(class, 0).max(cluster(1, nanos(self.turn))).max(discovery).max(repayment)
         };
         (!delay.is_zero()).then(|| delay.min(self.limit.per))
     }
@@ -144,6 +150,7 @@ impl Limiter {
         if known > Some((from.incarnation, from.sequence)) {
             return;
         }
+        self.take_spare(report.spare);
         if !report.is_active() {
             self.peers.remove(&from.host);
         } else if known.is_some() || self.peers.len() < PEERS_MAX {
@@ -192,13 +199,15 @@ impl Limiter {
         let is_shared = self.limit.scope == Scope::Cluster && (membership.has_peers || !self.peers.is_empty());
         let demand = self.review_demand(now, elapsed);
         let ceiling = if is_shared { membership.ceiling } else { Rate::ALL };
-        let parts = self.divide(now, demand, ceiling, interval.max(REPORT_EVERY) * SILENT_AFTER);
+        let parts = self.divide(now, demand, ceiling, silent_after(interval));
         let claim = total(parts);
+        self.is_crowded_out = false;
         self.share = if is_shared { claim.min(self.safe_share(now, interval)) } else { claim };
+        let spare = self.divide_spare(now, interval);
         self.refill(now, parts);
         self.is_short = demand[0] > Some(parts[0]);
         self.turn = self.turn_of(me);
-        self.report = ShareReport { claim, demand, used: self.used(now), ..self.report };
+        self.report = ShareReport { claim, demand, spare, used: self.used(now), ..self.report };
         let is_for_all = self.announcements > 0;
         let report = self.take_report(now).filter(|_| is_shared)?;
         Some((report, is_for_all))
@@ -266,9 +275,24 @@ impl Limiter {
         if 2 * room.ppm() >= announced.ppm() {
             self.had_room_at = now;
         }
-        // Peers that do not hear each other, or this host, would otherwise keep it without a share.
-        let is_ignored = now.since(self.had_room_at) >= HELD_FOR;
-        if is_ignored { announced } else { announced.min(room.max(self.share)) }
+        self.is_crowded_out = now.since(self.had_room_at) >= 2 * silent_after(interval);
+        if self.is_crowded_out { announced } else { announced.min(room.max(self.share)) }
+    }
+
+    /// A share has room for random arrivals, which often stays unused. Returns each backlog's part of those tokens, and
+    /// keeps this host's.
+    fn divide_spare(&mut self, now: MonoTime, interval: Duration) -> Duration {
+        let unused: Duration = self.classes.iter_mut().flatten().map(|class| class.bucket.take_overflow(now)).sum();
+        let peers = self.peers.values().filter(|peer| peer.report.backlog().is_some()).count() as u32;
+        let part = unused.min(interval) / (peers + u32::from(self.report.backlog().is_some())).max(1);
+        self.take_spare(part);
+        if peers > 0 { part } else { Duration::ZERO }
+    }
+
+    fn take_spare(&mut self, tokens: Duration) {
+        if let Some(class) = self.report.backlog().and_then(|class| self.classes[class].as_mut()) {
+            class.bucket.credit(tokens);
+        }
     }
 
     /// Divides the share among the classes. The one that has the least keeps its part first, so that none starves.
@@ -294,7 +318,7 @@ impl Limiter {
 
     fn take_report(&mut self, now: MonoTime) -> Option<ShareReport> {
         let (report, (sent, sent_at)) = (self.report, self.sent);
-        let has_changed = (report.claim, report.demand, report.new_calls) != (sent.claim, sent.demand, [0; 2]);
+        let has_changed = report != ShareReport { new_calls: [0; 2], spare: Duration::ZERO, used: report.used, ..sent };
         let is_due = report.is_active() && (sent_at == MonoTime::START || now.since(sent_at) >= REPORT_EVERY);
         (has_changed || is_due || self.announcements > 0).then(|| {
             self.announcements = self.announcements.saturating_sub(1);
@@ -313,6 +337,11 @@ impl Limiter {
     }
 }
 
+/// A peer is silent once three reports are missing.
+fn silent_after(interval: Duration) -> Duration {
+    3 * interval.max(REPORT_EVERY)
+}
+
 /// A call that leaves its turn to another host loses no token.
 fn cluster_capacities(limit: RateLimit) -> [Duration; 2] {
     [Duration::ZERO, SAVED + turns(limit)]
@@ -329,9 +358,8 @@ pub(super) const REVIEW_EVERY: Duration = Duration::from_millis(100);
 /// With more than ten other callers, reviews slow down, so that a host sends them 100 reports a second in total.
 const REVIEW_PER_PEER: Duration = Duration::from_millis(10);
 
-/// An unchanged report is repeated this often, and a peer is silent once this many are missing.
+/// An unchanged report is repeated this often.
 const REPORT_EVERY: Duration = Duration::from_secs(1);
-const SILENT_AFTER: u32 = 3;
 
 /// How many reports go to all peers when a host begins or ceases to call a name. Some may be lost.
 const ANNOUNCEMENTS: u8 = 3;

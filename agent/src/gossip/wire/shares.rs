@@ -28,6 +28,7 @@ struct WireShare {
     claim: u32,
     demand: [Option<u32>; 3],
     new_calls: [i32; 2],
+    spare_ns: u32,
     used: u64,
 }
 
@@ -68,12 +69,13 @@ impl WireShare {
             claim: share.claim.ppm(),
             demand: share.demand.map(|demand| demand.map(Rate::ppm)),
             new_calls: share.new_calls,
+            spare_ns: share.spare.as_nanos().try_into().unwrap_or(u32::MAX),
             used: share.used,
         }
     }
 
     fn into_report(self) -> Option<LimitReport> {
-        let Self { service, limit, claim, demand: wire_demand, new_calls, used } = self;
+        let Self { service, limit, claim, demand: wire_demand, new_calls, spare_ns, used } = self;
         let limit = limit.map(|(calls, per_ms, is_per_host)| RateLimit {
             calls,
             per: Duration::from_millis(per_ms.into()),
@@ -85,11 +87,12 @@ impl WireShare {
                 *demand = Some(Rate::from_ppm(ppm)?);
             }
         }
-        let share = ShareReport { claim: Rate::from_ppm(claim)?, demand, new_calls, used };
+        let spare = Duration::from_nanos(spare_ns.into());
+        let share = ShareReport { claim: Rate::from_ppm(claim)?, demand, new_calls, spare, used };
         Some(LimitReport { service: ServiceName::from_peer(&service).ok()?, limit, share })
     }
 }
 
 /// The bytes of one report without its name, and of all reports in a message.
-const FIELDS_MAX: usize = 60;
+const FIELDS_MAX: usize = 65;
 const REPORTS_MAX: usize = 1_000;
