@@ -219,6 +219,7 @@ struct Asker<'a> {
     class: WaitClass,
     /// Whether its application has lifted the trips for this call.
     is_lifted: bool,
+    is_proxy: bool,
     /// The permit of an outer guard, whose slot this call may borrow.
     held: Option<PermitId>,
     progress: Progress,

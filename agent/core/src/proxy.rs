@@ -24,6 +24,7 @@ mod watched;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use super::backlog::CallSource;
 use super::breaker::Admission;
 use super::instances::Instances;
 use super::name::ServiceName;
@@ -176,7 +177,8 @@ impl dyn Breakers + '_ {
 
     /// The answer that a call would get now; `None` if the service is not admitted.
     fn query(&self, now: MonoTime, caller: Caller, service: &str) -> Option<Result<Admission, Rejected>> {
-        self.registry().query(now, caller, service, self.policies()).ok()
+        let source = CallSource { is_proxied: true, ..CallSource::default() };
+        self.registry().query_from(now, caller, source, service, self.policies()).ok()
     }
 }
 

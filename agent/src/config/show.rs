@@ -89,11 +89,17 @@ impl Config {
         }
         let mut page = Listing { notes, lines: Vec::new() };
         let policy = self.services.interactions(service);
-        let complete = policy.layer.clone().completed_by(Layer {
+        let mut complete = policy.layer.clone().completed_by(Layer {
             authority: unwritten(self.cluster.authority.value),
             opening_wait: unwritten(Between(self.cluster.recovery_timeout.value)),
             ..self.services.effective(service).layer()
         });
+        if policy.policy.rate_limit.is_some() && policy.policy.rate_limit_of(service).is_none() {
+            complete.rate_limit = unwritten(None);
+        }
+        let is_limited = |name: &ServiceName| self.policy_of(name).rate_limit_of(name).is_some();
+        let limited = std::iter::successors(service.parent(), ServiceName::parent).filter(is_limited);
+        page.notes.extend(limited.map(|name| format!("its calls count towards the rate_limit of {name}")));
         self.push_layer(&mut page, &["circuit_breaker"], &complete);
         page.only_list(&[LEASE]);
         page.mark_implied(&policy);

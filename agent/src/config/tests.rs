@@ -10,6 +10,7 @@ mod interactions;
 mod limits;
 mod merging;
 mod namespaces;
+mod rate_limits;
 mod shown;
 
 use std::sync::Arc;

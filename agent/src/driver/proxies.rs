@@ -201,7 +201,7 @@ impl Breakers for Driver {
 }
 
 fn as_user(proxy: ProxyId) -> Asker<'static> {
-    Asker { uid: proxy.uid, ..Asker::default() }
+    Asker { uid: proxy.uid, is_proxy: true, ..Asker::default() }
 }
 
 fn resolved<T>(naming: &Naming, services: BTreeMap<ServiceName, T>) -> BTreeMap<ServiceName, T> {

@@ -13,6 +13,7 @@ use super::queries::Selection;
 use super::reload::ReplyTo;
 use super::workers::fate;
 use super::{Asker, Driver, Watcher};
+use crate::core::backlog::CallSource;
 use crate::core::calls::answer_times::BURST;
 use crate::core::outcome::{Call, Outcome};
 use crate::core::reason::Reason;
@@ -129,8 +130,9 @@ impl Driver {
             Ok(takes_worker) => member.filter(|_| takes_worker),
             Err(rejection) => return Ok(Response::Rejected(*rejection)),
         };
+        let detached = CallSource { is_proxied: asker.is_proxy, ..CallSource::default() };
         let (is_picked, source) =
-            (pick == Pick::Client, connection.map(|_| self.call_source(now, asker, service)).unwrap_or_default());
+            (pick == Pick::Client, connection.map_or(detached, |_| self.call_source(now, asker, service)));
         let (registry, mut context) = self.engine.context_for(now, asker.caller());
         let ask = Ask { service, holder, timeout, is_picked, source };
         let answer = registry.acquire_inside(&mut context, ask, asker.held);

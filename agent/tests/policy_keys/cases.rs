@@ -20,7 +20,7 @@ pub(crate) struct Case {
     pub(crate) three_hosts: [RangeInclusive<u64>; 2],
 }
 
-/// The keys that are not part of the core's policy, with the files that test them.
+/// The keys whose effect needs more than the core, with the files that test them.
 pub(crate) const OUTSIDE_THE_CORE: &[(&str, &str)] = &[
     ("instance_weights", "agent/src/driver/tests/instances.rs"),
     ("eject_slow_instances", "agent/src/driver/tests/proxies/weights.rs"),
@@ -29,6 +29,7 @@ pub(crate) const OUTSIDE_THE_CORE: &[(&str, &str)] = &[
     ("health_check", "tests/tests/cluster/checks.rs"),
     ("monitoring.alerts_enabled", "tests/tests/external/prometheus.rs"),
     ("monitoring.metrics_enabled", "tests/tests/external/prometheus.rs"),
+    ("rate_limit", "tests/tests/cluster/rate_limits.rs"),
     ("shared", "tests/tests/cluster/namespaces.rs"),
     ("tune", "agent/src/driver/tests/reload.rs"),
 ];

@@ -19,6 +19,7 @@ mod local_breaker;
 mod namespaces;
 mod nesting;
 mod pairs;
+mod rate_limits;
 mod reconnection;
 mod recovery;
 mod retries;
@@ -85,6 +86,9 @@ macro_rules! suite {
                 reconnection::waiting_calls_stop_leaving_when_the_agent_returns,
                 recovery::only_healthy_services_recover_on_one_agent,
                 recovery::only_healthy_services_recover_on_three_agents,
+                rate_limits::calls_beyond_the_rate_limit_are_rejected_with_a_hint,
+                rate_limits::waiting_calls_keep_to_the_rate_limit,
+                rate_limits::nested_guards_are_charged_once_for_each_call,
                 retries::retries_obey_the_outcome_the_wait_and_the_budget,
                 retries::neither_a_probe_nor_a_rejection_is_retried,
                 slots::an_outer_guard_keeps_its_slot,

@@ -19,7 +19,7 @@ impl Limit for Rate {
 
     #[inline]
     fn check(&self, host: Host<'_>, request: &Request, _level: usize, service: &Service) -> Option<Refusal> {
-        let limit = service.rate_limit()?;
+        let limit = service.rate_limit().filter(|_| !request.source.is_proxied)?;
         let delay = host.services.rate_limits.delay(request.now, &service.name, request.source.wait.class)?;
         Some(Refusal { state: service.state(), reason: Reason::RateLimited(limit), retry_after: Some(delay) })
     }
@@ -30,7 +30,8 @@ impl Limit for Rate {
 
     #[inline]
     fn granted(&self, services: &mut Services, request: &Request) {
-        record(services, request.now, request.path, request.source.wait.class, CallEvent::Allowed);
+        let event = if request.source.is_proxied { CallEvent::Reported(1) } else { CallEvent::Allowed };
+        record(services, request.now, request.path, request.source.wait.class, event);
     }
 
     /// Only the refusing level learns of the demand, because the others could not have served it.

@@ -42,6 +42,8 @@ pub struct CallSource {
     pub wait: Wait,
     /// Whether its application has closed its own breaker, so that trips do not apply to it.
     pub is_lifted: bool,
+    /// Whether a proxy makes the call. Proxies ask only during trouble, so no rate limit rejects their calls.
+    pub is_proxied: bool,
     pub progress: Progress,
     pub lag: Lag,
 }

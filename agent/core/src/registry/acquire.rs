@@ -5,6 +5,7 @@ use std::time::Duration;
 use super::{Answer, Ask, Granted, Registry};
 use crate::admission::enforcement::STATE;
 use crate::admission::{self, Host, Located, Request, overdue};
+use crate::backlog::CallSource;
 use crate::breaker::state::StateKind;
 use crate::breaker::{Admission, Grant};
 use crate::name::SEGMENTS_MAX;
@@ -145,9 +146,21 @@ impl Registry {
         name: &str,
         policies: &dyn PolicyResolver,
     ) -> Result<Result<Admission, Rejected>, Unserved> {
+        self.query_from(now, caller, CallSource::default(), name, policies)
+    }
+
+    /// As [`Self::query`], for a call from this source.
+    pub fn query_from(
+        &self,
+        now: MonoTime,
+        caller: Caller,
+        source: CallSource,
+        name: &str,
+        policies: &dyn PolicyResolver,
+    ) -> Result<Result<Admission, Rejected>, Unserved> {
         let Some(slot) = self.services.nearest(name, policies)? else { return Ok(Ok(Admission::Allowed)) };
         let request = Request::plain(now, caller, self.services.path(slot), self.permits.has_room(self.permits_max));
-        Ok(admission::decide(self.host(), &request).answer)
+        Ok(admission::decide(self.host(), &Request { source, ..request }).answer)
     }
 
     /// Finds or creates a service. Returns `None` if there is no room, or if its path has different slow-call

@@ -22,6 +22,7 @@ mod outliers;
 mod overdue;
 mod overload;
 mod permits;
+mod rate_limits;
 mod reopening;
 mod requests;
 mod retry_after;

@@ -40,6 +40,7 @@ circuit_breaker:
   ignore: []                                    # default
   timeout: off                                  # default
   max_concurrent: off                           # default
+  rate_limit: off                               # default
   adaptive_concurrency: true                    # default
   instance_weights: true                        # default
   eject_slow_instances: false                   # default

@@ -135,6 +135,21 @@ fn calls_that_pass_a_proxy_open_a_service_and_bring_it_back() {
 
 /// The application and the proxy report the same calls, in either order.
 #[test]
+fn calls_through_a_proxy_are_charged_to_a_rate_limit_but_never_held_back() {
+    let policy = "rate_limit: {calls: 10, per: 1h}, recovery_timeout: 5s, ramp: off, backoff: {jitter: none}";
+    let mut stand = Stand::with(&format!("circuit_breaker: {{{policy}}}"));
+    let mut client = stand.connect(Some(AGENT));
+    stand.pass_proxy(S, &[(Outcome::Success, 20)]);
+    assert!(matches!(stand.acquire(&mut client, S), Response::Rejected(by) if by.reason.code == "rate_limited"));
+    assert_eq!(stand.guide(S).map(|guidance| (guidance.share, guidance.refusal.is_some())), Some((Rate::ALL, false)));
+    stand.pass_proxy(S, &[(Outcome::Failure, 30)]);
+    assert_eq!(stand.guide(S).unwrap().state, StateKind::Open);
+    stand.pass(Duration::from_secs(5));
+    stand.pass_proxy(S, &[(Outcome::Success, 10)]);
+    assert_eq!(stand.guide(S).unwrap().state, StateKind::Closed);
+}
+
+#[test]
 fn a_call_that_an_application_reports_too_counts_once() {
     let mut stand = Stand::new();
     let mut client = stand.connect(None);

@@ -99,6 +99,8 @@ class GateTest {
     lifted.acquire().report(Outcome.SUCCESS);
     agent.refusal = "rejected  pay open max_concurrent own  full";
     assertThrows(RejectedException.class, lifted::acquire);
+    agent.refusal = "rejected  pay open rate_limited own  reached";
+    assertThrows(RejectedException.class, lifted::acquire);
   }
 
   @Test
