@@ -17,7 +17,7 @@ client = breakerd.Client(wait=None if rate else 120)
 
 def guarded_session() -> requests.Session:
     session = requests.Session()
-    session.mount("http://", BreakerAdapter(client, name=lambda _: name))
+    session.mount("http://", BreakerAdapter(client, key=lambda _: name))
     return session
 
 
