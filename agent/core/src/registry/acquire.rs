@@ -275,6 +275,7 @@ impl Registry {
         }
         let slot = path.slots()[0];
         let refused = how == Admission::WouldRefuse;
+        let is_unenforced = refused && (refusing.contains(&true) || !self.is_only_rate_limited(path));
         self.update_backlogs(context.now, path, context.caller, |backlog, child, _| {
             backlog.record_source(context.now, ask.source);
             backlog.begin(context.now, 1, child);
@@ -298,7 +299,7 @@ impl Registry {
             service: slot,
             grants,
             is_probe,
-            is_unenforced: refused,
+            is_unenforced,
             is_in_flight: true,
             class: ask.source.wait.class,
         });

@@ -51,6 +51,13 @@ impl Registry {
         }
     }
 
+    /// Whether no other limit can have refused a call. In shadow mode, such a call is no part of an incident.
+    pub(super) fn is_only_rate_limited(&self, path: Path) -> bool {
+        let levels = || path.slots().iter().map(|slot| self.services.at(*slot));
+        levels().any(|service| service.rate_limit().is_some())
+            && levels().all(|service| service.saturated().is_none() && service.backlog_reason().is_none())
+    }
+
     #[inline]
     pub(super) fn charge_unpermitted(&mut self, now: MonoTime, path: Path, call: &Call, calls: u32) {
         if call.outcome != Outcome::Cancelled {
