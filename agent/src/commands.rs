@@ -2,7 +2,7 @@
 
 use breaker_client::commands::{Override, OverrideScope};
 use breaker_client::queries::{Explanation, Queries, Source};
-use breaker_client::views::{CalledInstances, LatencyBaseline, Rejections, WorkerUse};
+use breaker_client::views::{CalledInstances, LatencyBaseline, RateLimitUse, Rejections, WorkerUse};
 use breaker_client::wire::{Action, Failure, FailureCode, Request, Response, Verdict};
 use breaker_client::{Applied, AskError};
 use tokio::sync::{mpsc, oneshot};
@@ -56,6 +56,10 @@ impl Commands<'_> {
 
     pub(crate) async fn workers(self, service: Option<String>) -> Result<Vec<WorkerUse>, Failure> {
         self.ask(|answer| Mail::Workers { service, answer }).await
+    }
+
+    pub(crate) async fn rate_limits(self, service: Option<String>) -> Result<Vec<RateLimitUse>, Failure> {
+        self.ask(|answer| Mail::RateLimits { service, answer }).await
     }
 
     pub(crate) async fn instances(self, service: String) -> Result<CalledInstances, Failure> {

@@ -422,6 +422,9 @@ impl Driver {
                 answer.send(convert::answers::latency_baseline(self.engine.services(), &service)).ok();
             }
             Mail::Workers { service, answer } => drop(answer.send(self.queries().workers(now, service.as_deref()))),
+            Mail::RateLimits { service, answer } => {
+                drop(answer.send(self.queries().rate_limits(now, service.as_deref())));
+            }
             Mail::Instances { service, answer } => drop(answer.send(self.queries().called_instances(now, &service))),
             Mail::Rejections { service, answer } => drop(answer.send(self.rejections_of(now, &service))),
             Mail::Explain { uid, service, answer } => drop(answer.send(self.explanation(now, uid, &service))),

@@ -16,7 +16,7 @@ use std::sync::Arc;
 
 use breaker_client::commands::Override;
 use breaker_client::queries::Explanation;
-use breaker_client::views::{CalledInstances, LatencyBaseline, Rejections, WorkerUse};
+use breaker_client::views::{CalledInstances, LatencyBaseline, RateLimitUse, Rejections, WorkerUse};
 use breaker_client::wire::{
     Failure, GossipHealth, ProxyKind, ProxyState, Request, RequestFrame, Response, ResponseFrame, waiting, workers,
 };
@@ -106,6 +106,8 @@ pub enum Mail {
     Explain { uid: Option<u32>, service: String, answer: oneshot::Sender<Result<Explanation, Failure>> },
     /// Requests the fullest worker pools.
     Workers { service: Option<String>, answer: oneshot::Sender<Vec<WorkerUse>> },
+    /// Requests the rate limits and their use.
+    RateLimits { service: Option<String>, answer: oneshot::Sender<Vec<RateLimitUse>> },
     /// Asks for the configuration in effect.
     Config { answer: oneshot::Sender<Arc<Config>> },
     /// Requests state to save.

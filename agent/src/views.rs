@@ -9,6 +9,7 @@ pub(crate) mod history;
 mod hosts;
 mod overrides;
 mod pools;
+mod rate_limits;
 mod reductions;
 mod rejecting;
 mod reports;

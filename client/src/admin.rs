@@ -388,6 +388,11 @@ impl Source for &Client {
     }
 
     #[cfg(feature = "_internal")]
+    async fn rate_limits(&self, service: Option<String>) -> Result<Vec<crate::views::RateLimitUse>, AskError> {
+        Ok(self.command(&crate::commands::Command::RateLimits { service }).await?.unwrap_or_default())
+    }
+
+    #[cfg(feature = "_internal")]
     async fn instances(&self, service: &str) -> Result<crate::views::CalledInstances, AskError> {
         let command = crate::commands::Command::Instances { service: service.to_owned() };
         Ok(self.command(&command).await?.unwrap_or_default())

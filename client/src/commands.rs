@@ -24,6 +24,11 @@ pub enum Command {
         /// Only of this service and its endpoints.
         service: Option<String>,
     },
+    /// Answered by a list of [`RateLimitUse`](crate::views::RateLimitUse), in order of name.
+    RateLimits {
+        /// Only of this service and its ancestors.
+        service: Option<String>,
+    },
     /// Answered by this host's [`Explanation`](crate::queries::Explanation).
     Explain {
         /// The service's name.

@@ -8,7 +8,7 @@ mod status;
 use std::time::Duration;
 
 use crate::error::AskError;
-use crate::views::{CalledInstances, HostVerdict, LatencyBaseline, Rejections, WorkerUse};
+use crate::views::{CalledInstances, HostVerdict, LatencyBaseline, RateLimitUse, Rejections, WorkerUse};
 use crate::wire::{
     DetailsPage, DrillReport, EventsPage, IncidentsPage, Member, Mesh, PeerDigest, Reason, Request, Response,
     ServiceBaseline, ServiceLatency, StatusPage, Verdict, WithPeers,
@@ -36,6 +36,14 @@ pub trait Source {
 
     /// The fullest worker pools, of one service or of all. An older agent has none.
     fn workers(&self, _service: Option<String>) -> impl Future<Output = Result<Vec<WorkerUse>, AskError>> + Send {
+        async { Ok(Vec::new()) }
+    }
+
+    /// The rate limits of one service and its ancestors, or of all, in order of name. An older agent has none.
+    fn rate_limits(
+        &self,
+        _service: Option<String>,
+    ) -> impl Future<Output = Result<Vec<RateLimitUse>, AskError>> + Send {
         async { Ok(Vec::new()) }
     }
 

@@ -7,6 +7,7 @@ mod calls;
 mod history;
 mod instances;
 mod pools;
+mod rate_limits;
 mod rejections;
 mod second_attempts;
 mod services;
@@ -23,6 +24,7 @@ pub use history::{
 };
 pub use instances::{BadCalls, CalledInstance, CalledInstances, ReducedInstance};
 pub use pools::{PoolService, PoolSummary};
+pub use rate_limits::{RateLimitUse, RateShare};
 pub use rejections::{GoverningSetting, RecordGap, RejectionCause, RejectionPeriod, Rejections};
 pub use second_attempts::SecondAttempts;
 pub use services::{

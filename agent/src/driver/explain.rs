@@ -5,7 +5,7 @@ use std::future::ready;
 
 use breaker_client::AskError;
 use breaker_client::queries::{Explanation, Queries, Source};
-use breaker_client::views::{CalledInstances, HostVerdict, LatencyBaseline, Rejections, WorkerUse};
+use breaker_client::views::{CalledInstances, HostVerdict, LatencyBaseline, RateLimitUse, Rejections, WorkerUse};
 use breaker_client::wire::{Failure, FailureCode, Request, RequestFrame, Response};
 use futures_util::FutureExt;
 
@@ -61,6 +61,10 @@ impl Source for Turn<'_> {
 
     fn workers(&self, service: Option<String>) -> impl Future<Output = Result<Vec<WorkerUse>, AskError>> + Send {
         ready(Ok(self.driver.borrow().queries().workers(self.now, service.as_deref())))
+    }
+
+    fn rate_limits(&self, service: Option<String>) -> impl Future<Output = Result<Vec<RateLimitUse>, AskError>> + Send {
+        ready(Ok(self.driver.borrow().queries().rate_limits(self.now, service.as_deref())))
     }
 
     fn instances(&self, service: &str) -> impl Future<Output = Result<CalledInstances, AskError>> + Send {

@@ -4,6 +4,7 @@ mod details;
 mod instances;
 mod mesh;
 mod metrics;
+mod rate_limits;
 pub(super) mod status;
 mod workers;
 

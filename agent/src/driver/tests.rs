@@ -33,6 +33,7 @@ mod overload;
 mod overrides;
 mod pauses;
 mod proxies;
+mod rate_limit_views;
 mod rejections;
 mod reload;
 mod slow_services;

@@ -14,6 +14,7 @@ pub(super) mod instances;
 pub(super) mod keys;
 pub(super) mod overrides;
 pub(super) mod pings;
+mod rate_limits;
 mod reductions;
 mod rejections;
 pub(super) mod report_names;

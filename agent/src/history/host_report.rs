@@ -6,7 +6,8 @@
 use std::net::SocketAddr;
 
 use breaker_client::views::{
-    Impact, Period, PoolSummary, ReducedInstance, RejectionPeriod, ServiceImpact, ServiceTotals, StateChange, WorkerUse,
+    Impact, Period, PoolSummary, RateLimitUse, ReducedInstance, RejectionPeriod, ServiceImpact, ServiceTotals,
+    StateChange, WorkerUse,
 };
 use breaker_client::wire::{Event, Operator, ProxyKind, ProxyState, Recovery, State, Stretch};
 use serde::{Deserialize, Serialize};
@@ -107,6 +108,9 @@ pub struct ReportPage {
     /// The instances with a reduced weight, each after the start of that.
     #[serde(skip)]
     pub reduced: Vec<(Timestamp, ReducedInstance)>,
+    /// The rate limits of the listed services, or of one service and its ancestors.
+    #[serde(skip)]
+    pub rate_limits: Vec<RateLimitUse>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]

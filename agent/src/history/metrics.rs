@@ -4,7 +4,7 @@
 
 use std::time::Duration;
 
-use breaker_client::views::{ReducedInstance, WorkerUse};
+use breaker_client::views::{RateLimitUse, ReducedInstance, WorkerUse};
 use breaker_client::wire::{Quantiles, WarningStatus};
 
 use crate::config::Monitoring;
@@ -28,6 +28,10 @@ pub struct Measures {
     /// The reason code of a limit without a trip.
     pub limit: Option<&'static str>,
     pub overdue: u64,
+    /// The limit that is set on its own name.
+    pub rate_limit: Option<RateLimitUse>,
+    /// Its calls that a rate limit has rejected, if one applies or has rejected any.
+    pub rate_limited: Option<u64>,
     /// The calls that wait for a permit.
     pub waiting: u64,
     /// The pool of which it holds the largest share.

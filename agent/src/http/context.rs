@@ -5,7 +5,7 @@ use std::sync::Arc;
 use axum::body::Bytes;
 use breaker_client::AskError;
 use breaker_client::queries::{Explanation, Queries, Source};
-use breaker_client::views::{CalledInstances, HostVerdict, WorkerUse};
+use breaker_client::views::{CalledInstances, HostVerdict, RateLimitUse, WorkerUse};
 use breaker_client::wire::{EventId, EventsPage, Failure, Request, Response};
 use tokio::sync::{Mutex, mpsc, oneshot, watch};
 use tokio::task::yield_now;
@@ -132,6 +132,11 @@ impl Source for AskedBy<'_> {
 
     async fn workers(&self, service: Option<String>) -> Result<Vec<WorkerUse>, AskError> {
         let mail = |answer| Mail::Workers { service, answer };
+        self.context.query(self.asker.class.is_background(), mail).await.map_err(AskError::Failed)
+    }
+
+    async fn rate_limits(&self, service: Option<String>) -> Result<Vec<RateLimitUse>, AskError> {
+        let mail = |answer| Mail::RateLimits { service, answer };
         self.context.query(self.asker.class.is_background(), mail).await.map_err(AskError::Failed)
     }
 

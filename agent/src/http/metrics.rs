@@ -16,7 +16,7 @@ use axum::extract::{Extension, State};
 use axum::http::HeaderMap;
 use axum::http::header::{CONTENT_TYPE, VARY};
 use axum::response::{IntoResponse, Response as Answer};
-use breaker_client::views::ReducedInstance;
+use breaker_client::views::{RateLimitUse, ReducedInstance};
 use breaker_client::wire::{GossipHealth, HostProxy, Member, Presence, ProxyState, Quantiles, StatusPage, WithPeers};
 use futures_util::stream;
 use prometheus_client::collector::Collector;
@@ -188,6 +188,7 @@ impl Scrape {
         self.encode_gauges(to, "slow_call_rate", help, |service| service.slow_ppm.map(ratio))?;
         self.encode_latency(to)?;
         self.encode_limits(to)?;
+        self.encode_rate_limits(to)?;
         self.encode_causes(to)?;
         self.encode_instances(to)?;
         self.encode_gauges(to, "calls_in_flight", "Calls in flight.", |service| Some(service.in_flight as f64))?;
@@ -255,6 +256,33 @@ impl Scrape {
             limited.encode_family(&service_labels(name, Some(("reason", reason))))?.encode_gauge(&1.0)?;
         }
         Ok(())
+    }
+
+    /// A limited name has these gauges even if only its endpoints are called.
+    fn encode_rate_limits(&self, to: &mut DescriptorEncoder<'_>) -> fmt::Result {
+        let mut encode = |name: &str, help: &str, value: fn(&RateLimitUse) -> Option<f64>| -> fmt::Result {
+            let mut encoder = to.encode_descriptor(name, help, None, MetricType::Gauge)?;
+            let services = self.services.iter().filter(|service| service.monitoring.metrics_enabled);
+            for (limit, value) in
+                services.flat_map(|service| &service.rate_limit).filter_map(|of| Some((of, value(of)?)))
+            {
+                let scope = if limit.is_per_host { "host" } else { "cluster" };
+                encoder.encode_family(&service_labels(&limit.service, Some(("scope", scope))))?.encode_gauge(&value)?;
+            }
+            Ok(())
+        };
+        encode("rate_limit_calls", "Calls that the rate limit allows in a period.", |of| Some(of.calls.into()))?;
+        encode("rate_limit_period_seconds", "The period of the rate limit, in seconds.", |of| {
+            Some(seconds(of.per_ms))
+        })?;
+        let help = "Calls per period that this host may make now; absent if each host has the whole limit.";
+        encode("rate_limit_share_calls", help, |of| Some(of.share?.calls))?;
+        let help = "Calls in the last period of the rate limit, by all hosts that share it.";
+        encode("rate_limit_used_calls", help, |of| Some(of.used as f64))?;
+        let help = "Calls that a rate limit has rejected. They are not counted as not permitted.";
+        let mut rejected = to.encode_descriptor("rate_limited_calls", help, None, MetricType::Counter)?;
+        let mut counts = self.named().filter_map(|(name, service)| Some((name, service.rate_limited?)));
+        counts.try_for_each(|(name, calls)| count(&mut rejected, &service_labels(name, None), calls as f64))
     }
 
     /// The label `instance` is avoided, because Prometheus gives it to each target.

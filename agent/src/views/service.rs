@@ -9,6 +9,7 @@ use breaker_client::wire::{Event, Quantiles, ShareChange, State};
 
 use super::overrides::unapplied;
 use super::pools::pools;
+use super::rate_limits;
 use super::reports::{HostReports, ServiceOnHost, first_few};
 use super::summary::{Row, rows};
 use super::traffic::{self, at};
@@ -23,6 +24,8 @@ pub(super) fn view(reports: &HostReports<'_>, name: &str) -> ServiceView {
     let (mut rows, timeline) = (rows(reports), reports.timeline());
     let own = rows.iter().position(|row| row.summary.service == name);
     let mut own = own.map_or_else(|| Row::of(name, Vec::new(), &[]), |index| rows.remove(index));
+    // A name that no host tracks has no row.
+    own.summary.rate_limits = rate_limits::on_path(&rate_limits::by_name(reports), name);
     rows.retain(|row| !row.on_hosts.is_empty());
     let overrides =
         unapplied(reports).into_iter().filter(|entry| entry.service == name).map(|entry| entry.text.clone());
@@ -31,7 +34,7 @@ pub(super) fn view(reports: &HostReports<'_>, name: &str) -> ServiceView {
     let details =
         reports.pages().filter_map(|(host, age_ms, page)| Some((host.node.as_str(), (age_ms, page.detail.as_ref()?))));
     let details: Details<'_> = details.collect();
-    let mut hosts: Vec<HostLane> = own.on_hosts.iter().map(|on_host| lane(on_host, &own, &details)).collect();
+    let mut hosts: Vec<HostLane> = own.on_hosts.iter().map(|on_host| lane(reports, on_host, &own, &details)).collect();
     hosts.sort_by_key(|lane| !lane.is_affected);
     let origin = own
         .judgement
@@ -55,7 +58,7 @@ pub(super) fn view(reports: &HostReports<'_>, name: &str) -> ServiceView {
     }
 }
 
-fn lane(on_host: &ServiceOnHost<'_>, row: &Row<'_>, details: &Details<'_>) -> HostLane {
+fn lane(reports: &HostReports<'_>, on_host: &ServiceOnHost<'_>, row: &Row<'_>, details: &Details<'_>) -> HostLane {
     let ServiceOnHost { host, report, age_ms, .. } = *on_host;
     let aged = |change: &StateChange| StateChange { ago_ms: change.ago_ms.saturating_add(age_ms), ..*change };
     let states = match details.get(host.node.as_str()) {
@@ -73,6 +76,7 @@ fn lane(on_host: &ServiceOnHost<'_>, row: &Row<'_>, details: &Details<'_>) -> Ho
         states,
         workers: details.get(host.node.as_str()).map(|(_, detail)| detail.workers.clone()).unwrap_or_default(),
         rejections: details.get(host.node.as_str()).map(|(_, detail)| detail.rejections.clone()).unwrap_or_default(),
+        rate_limits: rate_limits::of_host(reports, &host.node),
     }
 }
 

@@ -12,7 +12,7 @@ use breaker_client::views::{CallCounts, ServiceSummary, Verdict};
 use super::reductions::{self, Reduction};
 use super::reports::{HostReports, ServiceOnHost, Timeline, first_few};
 use super::verdict::{Judgement, judge};
-use super::{start, traffic, wording};
+use super::{rate_limits, start, traffic, wording};
 use crate::core::name::namespace_of;
 use crate::history::copies::{IncidentCopy, distinct};
 use crate::history::host_report::{Balance, Buckets, Timestamp};
@@ -92,6 +92,8 @@ pub(super) fn rows<'a>(reports: &HostReports<'a>) -> Vec<Row<'a>> {
         }
         rows.push(row);
     }
+    let limits = rate_limits::by_name(reports);
+    rows.iter_mut().for_each(|row| row.summary.rate_limits = rate_limits::on_path(&limits, &row.summary.service));
     rows.reverse();
     rows.sort_by_key(|row| (row.summary.verdict, !row.is_listed, row.since.is_none()));
     rows

@@ -10,7 +10,7 @@ use serde::Serialize;
 use super::summary::drill_of;
 use crate::namespace::namespace_of;
 use crate::views::{
-    CalledInstances, HostVerdict, LatencyBaseline, Rejections, SecondAttempts, ServiceSummary, WorkerUse,
+    CalledInstances, HostVerdict, LatencyBaseline, RateLimitUse, Rejections, SecondAttempts, ServiceSummary, WorkerUse,
 };
 use crate::wire::{
     Action, AgentStatus, CheckedService, Deploy, DetailsPage, DrillReport, Event, EventsPage, FirstFailure, HostProxy,
@@ -68,6 +68,9 @@ pub struct ServiceDocument<'a> {
     /// The worker pools of its callers. In a list, only the fullest with a call in flight.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     workers: Vec<&'a WorkerUse>,
+    /// The rate limits of its ancestors and its own, with this host's shares.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    rate_limits: Vec<&'a RateLimitUse>,
     /// The instances that this host calls, if any; only for a single service.
     #[serde(skip_serializing_if = "Option::is_none")]
     instances: Option<&'a CalledInstances>,
@@ -315,6 +318,7 @@ impl<'a> StatusDocument<'a> {
             deploy: None,
             drill: None,
             workers: Vec::new(),
+            rate_limits: Vec::new(),
             instances: None,
             refusal,
         };
@@ -360,6 +364,13 @@ impl<'a> StatusDocument<'a> {
     pub(crate) fn with_workers(mut self, pools: &'a [WorkerUse]) -> Self {
         for service in &mut self.services {
             service.workers = pools.iter().filter(|pool| pool.service == service.status.service).collect();
+        }
+        self
+    }
+
+    pub(crate) fn with_rate_limits(mut self, limits: &'a [RateLimitUse]) -> Self {
+        for service in &mut self.services {
+            service.rate_limits = rate_limits_of(limits, &service.status.service);
         }
         self
     }
@@ -510,6 +521,12 @@ pub fn details_of<'a>(details: &'a DetailsPage, service: &str) -> Option<&'a Ser
 
 pub(crate) fn verdict_of<'a>(verdicts: &'a [HostVerdict], service: &str) -> Option<&'a HostVerdict> {
     verdicts.get(verdicts.binary_search_by(|verdict| verdict.service.as_str().cmp(service)).ok()?)
+}
+
+/// Finds the limits of a service's ancestors, and then its own.
+pub(crate) fn rate_limits_of<'a>(limits: &'a [RateLimitUse], service: &str) -> Vec<&'a RateLimitUse> {
+    let levels = service.match_indices('/').map(|(end, _)| &service[..end]).chain([service]);
+    levels.filter_map(|name| limits.get(limits.binary_search_by(|of| of.service.as_str().cmp(name)).ok()?)).collect()
 }
 
 /// Finds the latency of a service.

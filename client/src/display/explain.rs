@@ -4,8 +4,10 @@
 //! The cause comes from past events, because a half-open breaker's status no longer says why it opened.
 
 mod outlook;
+mod rate_limits;
 
 use self::outlook::{Outlook, is_saturated};
+pub(crate) use self::rate_limits::RateLimiting;
 use super::accounts::user;
 use super::legacy;
 use super::summary::{Summary, drill_notice, kind};
@@ -39,6 +41,17 @@ impl Summary<'_> {
         events: &[RecordedEvent],
         cluster: Option<&ServiceView>,
     ) -> Vec<String> {
+        self.explain_with(&RateLimiting::default(), refusal, events, cluster)
+    }
+
+    pub(crate) fn explain_with(
+        &self,
+        rate: &RateLimiting<'_>,
+        refusal: Option<&Rejection>,
+        events: &[RecordedEvent],
+        cluster: Option<&ServiceView>,
+    ) -> Vec<String> {
+        let refusal = refusal.filter(|refusal| refusal.reason.code != rate_limits::CODE);
         let service = self.status;
         let is_unrestricted = service.state == State::Closed && service.operator.is_none() && !self.is_limited();
         let allows_calls = is_unrestricted && refusal.is_none() && self.drill.is_none();
@@ -57,8 +70,10 @@ impl Summary<'_> {
         let on_cluster = cluster.filter(|view| view.summary.hosts > 0).map(|view| cluster_headline(&view.summary));
         let (first, on_host) = if on_cluster.is_some() { (on_cluster, headline) } else { (headline, None) };
         let reduced = cluster.map_or(self.reduced_instances(), |view| &view.summary.reduced_instances);
-        let is_unaffected =
-            allows_calls && reduced.is_empty() && self.verdict().unwrap_or_default() == Verdict::Healthy;
+        let is_unaffected = allows_calls
+            && rate.rejecting.is_none()
+            && reduced.is_empty()
+            && self.verdict().unwrap_or_default() == Verdict::Healthy;
         let peer = cluster
             .filter(|_| is_unaffected)
             .and_then(|view| view.summary.affected_hosts.iter().find(|node| **node != view.coverage.node));
@@ -67,6 +82,8 @@ impl Summary<'_> {
             (None, Some(node)) => Outlook::of_peer(&service.service, node),
             (None, None) => Outlook::of(self, refusal, ancestor.is_some(), reduced.first()),
         };
+        let action =
+            action.or_else(|| rate.rejecting.map(|_| "raise rate_limit, or let the callers `wait`".to_owned()));
         let of_calls = match (ancestor, endpoint) {
             (Some(refusal), _) => rejected_by_parent(service, refusal),
             (None, Some(endpoint)) => {
@@ -78,7 +95,7 @@ impl Summary<'_> {
             (None, None) if peer.is_some() && self.open_elsewhere_ms().is_none() => {
                 format!("This host is not affected, and allows calls to {}.", service.service)
             }
-            (None, None) => calls(self, refusal),
+            (None, None) => calls(self, refusal, rate),
         };
         // While the breaker restricts nothing, the worst endpoint or instance is the reason.
         let is_reason = is_unrestricted && (endpoint.is_some() || !reduced.is_empty());
@@ -118,6 +135,7 @@ impl Summary<'_> {
             .into_iter()
             .flatten()
             .chain(instances)
+            .chain(rate.sentences(&service.service))
             .chain(of_cluster.unwrap_or_default())
             .chain(details.into_iter().flatten())
             .collect()
@@ -152,7 +170,7 @@ fn is_open(service: &ServiceStatus) -> bool {
 }
 
 /// What happens to its calls.
-fn calls(summary: &Summary<'_>, refusal: Option<&Rejection>) -> String {
+fn calls(summary: &Summary<'_>, refusal: Option<&Rejection>, rate: &RateLimiting<'_>) -> String {
     let ServiceStatus { service: name, state, recovery, .. } = summary.status;
     match (state, recovery) {
         (State::ForcedOpen, _) if summary.is_shadow() => format!("{name} is forced open, but its calls are allowed."),
@@ -179,7 +197,7 @@ fn calls(summary: &Summary<'_>, refusal: Option<&Rejection>) -> String {
             "This host has not called it recently, and may reject the next call.".to_owned()
         }
         (State::Closed | State::Ramping, None | Some(Recovery::Ramping { share_ppm: 1_000_000, .. })) => {
-            format!("Calls to {name} are allowed.")
+            rate.calls(name).unwrap_or_else(|| format!("Calls to {name} are allowed."))
         }
         (State::Closed | State::Ramping, Some(Recovery::Ramping { share_ppm, .. })) => {
             format!("{} of calls to {name} are allowed.", percent(Some(*share_ppm)))

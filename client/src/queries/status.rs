@@ -5,12 +5,14 @@ use std::time::SystemTime;
 use serde::{Deserialize, Serialize};
 
 use super::{Queries, Selection, Source, empty_if_too_old};
-use crate::display::documents::{ExplainedDocument, StatusDocument, details_of, verdict_of};
-use crate::display::explain::usual_latency;
+use crate::display::documents::{ExplainedDocument, StatusDocument, details_of, rate_limits_of, verdict_of};
+use crate::display::explain::{RateLimiting, usual_latency};
 use crate::display::summary::{Summary, drill_of};
 use crate::display::{legacy, rejections};
 use crate::error::AskError;
-use crate::views::{CalledInstances, HostVerdict, LatencyBaseline, Rejections, SecondAttempts, ServiceView, WorkerUse};
+use crate::views::{
+    CalledInstances, HostVerdict, LatencyBaseline, RateLimitUse, Rejections, SecondAttempts, ServiceView, WorkerUse,
+};
 use crate::wire::{
     DetailsPage, DrillReport, DrillState, Incident, Mesh, PeerDigest, Reason, RecordedEvent, Rejection,
     ServiceBaseline, ServiceLatency, ServiceStatus, State, StatusPage, Verdict, WithPeers,
@@ -42,6 +44,9 @@ pub struct FullStatus {
     /// For a single service, the instances that this host calls.
     #[serde(default)]
     pub instances: CalledInstances,
+    /// Their rate limits, and those of their ancestors.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub rate_limits: Vec<RateLimitUse>,
 }
 
 /// One service, and why it is in its state.
@@ -121,6 +126,7 @@ impl<S: Source> Queries<S> {
         Ok(FullStatus {
             drills,
             workers: if verdicts.is_some() { self.0.workers(which.service()).await? } else { Vec::new() },
+            rate_limits: if verdicts.is_some() { self.0.rate_limits(which.service()).await? } else { Vec::new() },
             incidents: if verdicts.is_none() { self.ongoing_incidents(&page, which).await? } else { Vec::new() },
             verdicts,
             page,
@@ -157,6 +163,12 @@ impl FullStatus {
         Summary { health, ..summary }
     }
 
+    /// The rate limits of a service's ancestors, and then its own.
+    #[must_use]
+    pub fn rate_limits_of(&self, service: &str) -> Vec<&RateLimitUse> {
+        rate_limits_of(&self.rate_limits, service)
+    }
+
     /// The JSON form.
     #[must_use]
     pub fn document(&self) -> StatusDocument<'_> {
@@ -165,6 +177,7 @@ impl FullStatus {
             .with_latency(&self.latency)
             .with_baselines(&self.baselines)
             .with_workers(&self.workers)
+            .with_rate_limits(&self.rate_limits)
             .with_instances(&self.instances)
             .with_drills(&self.drills)
             .with_verdicts(self.verdicts.as_deref().unwrap_or_default())
@@ -176,7 +189,9 @@ impl Explanation {
     #[must_use]
     pub fn sentences(&self, passwd: &str) -> Vec<String> {
         let Some(service) = self.status.page.services.first() else { return Vec::new() };
-        let mut sentences = self.status.summary(service, passwd).explain(
+        let limits = self.status.rate_limits_of(&service.service);
+        let mut sentences = self.status.summary(service, passwd).explain_with(
+            &RateLimiting::new(limits, self.rejections.as_ref()),
             self.status.refusal.as_ref(),
             &self.events,
             self.cluster.as_ref(),

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{Coverage, PoolSummary, ReducedInstance, some_of};
+use super::{Coverage, PoolSummary, RateLimitUse, ReducedInstance, some_of};
 use crate::text::{brief, plural};
 use crate::wire::{HostProxy, Presence, Quantiles, State};
 
@@ -97,6 +97,9 @@ pub struct ServiceSummary {
     /// Its instances with a reduced weight, the lowest first and at most 32. Such an instance lists itself.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub reduced_instances: Vec<ReducedInstance>,
+    /// The rate limits of its ancestors and its own. With `scope: host`, the use is that of the busiest host.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub rate_limits: Vec<RateLimitUse>,
 }
 
 /// A service's condition by the calls of this host alone.
@@ -230,6 +233,9 @@ pub struct HostLane {
     /// The latest periods in which it rejected calls, newest first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub rejections: Vec<super::RejectionPeriod>,
+    /// The rate limits of the service's ancestors and its own, with this host's shares.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub rate_limits: Vec<RateLimitUse>,
 }
 
 /// The start of a state.

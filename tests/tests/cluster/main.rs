@@ -11,6 +11,7 @@ mod membership;
 mod namespaces;
 mod outage;
 mod overrides;
+mod rate_limit_views;
 mod rate_limits;
 mod recording;
 mod recovery;

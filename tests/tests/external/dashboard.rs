@@ -103,6 +103,21 @@ fn a_limit_on_a_closed_breaker_is_shown_with_its_setting() {
 
 #[test]
 #[ignore = "needs Chromium, chromedriver and curl"]
+fn a_rate_limit_is_shown_with_its_use_and_the_hosts_that_differ() {
+    let limit = |calls| policy(&format!("rate_limit: {{calls: {calls}, per: 1h}}"));
+    let observer = with_page("observer", &limit(60)).start();
+    let caller = member("caller", None, &[observer.gossip_address()], &limit(600)).start();
+    caller.report(&["pay/a"], &CallReport::success(), 3);
+    let browser = Browser::open(&observer.http());
+    shows(&browser, "[data-service=pay]", &["healthy", "rate limit 600 calls per 1h, 3 used"]);
+    shows(&browser, "#notices", &["rate_limit differs for pay"]);
+    click(&browser, "[data-service=pay] a");
+    shows(&browser, "#facts", &["calls per 1h", "3 used in the last period by 1 host"]);
+    shows(&browser, "#lanes td.status", &["rate limit: used 3, share "]);
+}
+
+#[test]
+#[ignore = "needs Chromium, chromedriver and curl"]
 fn ten_thousand_services_show_the_most_urgent_and_can_be_searched() {
     let agent = with_page("a", &policy("recovery_timeout: 10m")).start();
     let names: Vec<String> = (0..10_000).map(|number| format!("service-{number:04}")).collect();

@@ -43,6 +43,9 @@ impl Queries<'_> {
         let next = ramp.map(|ramp| ramp.next_step()).or(state.refuses_until()).or(held_until);
         let window = answers::window(now, &view.breaker);
         let latency = self.latency_of(now, &view.name);
+        let services = self.engine.services();
+        let mut path = std::iter::successors(Some(view), |view| Some(services.at(view.parent?)));
+        let has_rate_limit = path.any(|level| level.rate_limit().is_some());
         Measures {
             service: view.name.clone(),
             state: view.state(),
@@ -52,6 +55,8 @@ impl Queries<'_> {
             is_degraded: view.breaker.degradation(now).is_some(),
             limit: answers::limit(view).map(|reason| reason.code()),
             overdue: view.backlogs.overdue(),
+            rate_limit: view.rate_limit().and_then(|_| self.rate_limit(now, &view.name)),
+            rate_limited: (has_rate_limit || view.rate_limited > 0).then_some(view.rate_limited),
             waiting: self.waiting_for(view),
             workers: self.workers_of(now, view).into_iter().max_by_key(|pool| (pool.held_percent(), pool.source)),
             is_unused: view.is_unused(now),

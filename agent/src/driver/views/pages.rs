@@ -21,7 +21,12 @@ impl Driver {
         let mut page = match scope {
             Scope::Services => self.services_page(clock, cursor),
             Scope::Service(service) => {
-                ReportPage { reduced: self.reduced_at(clock, service), ..self.service_page(clock, service) }
+                let rate_limits = self.queries().rate_limits(now, Some(service));
+                ReportPage {
+                    reduced: self.reduced_at(clock, service),
+                    rate_limits,
+                    ..self.service_page(clock, service)
+                }
             }
             Scope::History { service, period, itemized } => {
                 let copies = self.departed_copies(now, service.as_deref());
@@ -62,6 +67,12 @@ impl Driver {
                 if is_listed(view, &report) || !reduced.is_empty() {
                     bytes += encoded_len(&report) + reduced.iter().map(encoded_len).sum::<usize>();
                     page.reduced.extend(reduced);
+                    if let Some(limit) =
+                        view.rate_limit().and_then(|_| self.queries().rate_limit(clock.now, &view.name))
+                    {
+                        bytes += encoded_len(&limit);
+                        page.rate_limits.push(limit);
+                    }
                     page.services.push(report);
                 }
             }

@@ -7,6 +7,7 @@ use prost::Message;
 
 use super::copies::WireCopy;
 use super::digest::{decode, encode};
+use super::rate_limits::WireLimitUse;
 use super::reductions::{WireBalance, WireOutlierChange, WireReduction};
 use super::rejections::WirePeriod;
 use crate::history::host_report::{Question, ReportMessage, ReportPage, Scope, UnappliedOverride};
@@ -54,6 +55,8 @@ struct TaggedReport {
     balances: std::collections::BTreeMap<u64, WireBalance>,
     #[prost(message, repeated, tag = "23")]
     outlier_changes: Vec<WireOutlierChange>,
+    #[prost(message, repeated, tag = "24")]
+    rate_limits: Vec<WireLimitUse>,
 }
 
 #[derive(PartialEq, Message)]
@@ -120,6 +123,7 @@ pub(crate) fn to_tagged(message: ReportMessage) -> Vec<u8> {
             let services = (0..).zip(&page.services);
             tagged.balances = services.filter_map(|(index, of)| Some((index, WireBalance::of(of.balance?)))).collect();
             tagged.reduced = page.reduced.into_iter().map(WireReduction::of).collect();
+            tagged.rate_limits = page.rate_limits.into_iter().map(WireLimitUse::of).collect();
             tagged.copies = page.copies.into_iter().map(WireCopy::of).collect();
             for UnappliedOverride { service, is_replaced_in_pool, text } in page.unapplied {
                 tagged.unapplied.push(TaggedOverride { service, is_replaced_in_pool, text });
@@ -176,6 +180,7 @@ pub(crate) fn from_tagged(bytes: &[u8]) -> Option<ReportMessage> {
                 report.balance = tagged.balances.get(&index).map(WireBalance::to_balance);
             }
             page.reduced = tagged.reduced.into_iter().map(WireReduction::into_reduction).collect();
+            page.rate_limits = tagged.rate_limits.into_iter().map(WireLimitUse::into_use).collect();
             page.copies = tagged.copies.into_iter().filter_map(WireCopy::into_copy).collect();
             for TaggedOverride { service, is_replaced_in_pool, text } in tagged.unapplied {
                 page.unapplied.push(UnappliedOverride { service, is_replaced_in_pool, text });
@@ -246,7 +251,7 @@ impl TaggedTotals {
 
 #[cfg(test)]
 mod tests {
-    use breaker_client::views::Period;
+    use breaker_client::views::{Period, RateLimitUse, RateShare};
     use breaker_client::wire::{Cost, Incident, IncidentReport};
 
     use super::*;
@@ -283,7 +288,13 @@ mod tests {
             }],
             ..ServiceDetail::default()
         });
-        let page = Box::new(ReportPage { history, detail, ..ReportPage::default() });
+        let (mut shared, mut per_host) = (RateLimitUse::default(), RateLimitUse::default());
+        (shared.service, shared.limit, shared.calls, shared.per_ms) = ("pay".into(), "9 calls per 1s".into(), 9, 1_000);
+        (shared.is_enforced, shared.used, shared.hosts, per_host.is_per_host) = (true, 7, 2, true);
+        let share = shared.share.insert(RateShare::default());
+        (share.calls, share.used) = (4.5, 3);
+        let rate_limits = vec![shared, per_host];
+        let page = Box::new(ReportPage { history, detail, rate_limits, ..ReportPage::default() });
         for message in [question(INCIDENTS_LISTED), ReportMessage::Answer { number: 1, page }] {
             let mut bytes = to_tagged(message.clone());
             prost::encoding::uint64::encode(99, &7, &mut bytes);

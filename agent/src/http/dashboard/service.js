@@ -1,6 +1,6 @@
 // The page of one service.
 
-/** @import { CalledInstances, Lane, Refresh, ServiceView } from "./views" */
+/** @import { CalledInstances, Lane, RateLimit, Refresh, ServiceView } from "./views" */
 /** @import { Child } from "./dom.js" */
 
 import { get, message } from "./api.js";
@@ -92,11 +92,23 @@ function facts({ summary, totals, trip_reason, hosts: lanes }) {
     affected > 0 ? ["Affected", `${affected} of ${plural(hosts, "host")}`, names] : ["Called by", plural(hosts, "host")],
     // The calls of an instance without a breaker are counted under its service.
     (lanes.length > 0 || !summary.reduced_instances) && ["Last 5 minutes", calls, wouldReject],
+    ...(summary.rate_limits ?? []).map((limit) => rateLimit(service, limit)),
     waitingCalls(lanes),
     fullestPool(lanes),
     service.includes("/") && ["Part of", serviceLink(service.slice(0, service.lastIndexOf("/")))],
   ];
   return known.filter((fact) => fact !== false);
+}
+
+/**
+ * @param {string} called
+ * @param {RateLimit} limit
+ * @returns {[string, ...Child[]]}
+ */
+function rateLimit(called, { service, limit, is_per_host, is_enforced, used, hosts }) {
+  const users = is_per_host ? " by the busiest host" : hosts > 0 ? ` by ${plural(hosts, "host")}` : "";
+  const use = element("small", `${number(used)} used in the last period${users}`);
+  return [service === called ? "Rate limit" : `Rate limit of ${service}`, limit, !is_enforced && " (not enforced)", use];
 }
 
 /**
@@ -131,10 +143,13 @@ function laneRow(host, nowMs) {
   const { node, zone, state, enforced_ppm, rejections = [] } = host;
   const limit = rejections.some(({ is_limit, is_ongoing }) => is_limit && is_ongoing) && element("small", "rejecting calls");
   const share = enforced_ppm === null ? "no answer" : enforced_ppm < 1e6 && `${percent(enforced_ppm, 1e6)} enforced`;
+  const rate = host.rate_limits?.at(-1);
+  const part = rate?.share ? `, share ${number(rate.share.calls)}` : "";
+  const used = rate !== undefined && element("small", `rate limit: used ${number((rate.share ?? rate).used)}${part}`);
   return element(
     "tr",
     element("td.name", node, zone && element("small", zone)),
-    element("td.status", state.replace("_", "-"), limit, share && element("small", enforced_ppm === 0 ? "shadow mode" : share)),
+    element("td.status", state.replace("_", "-"), limit, share && element("small", enforced_ppm === 0 ? "shadow mode" : share), used),
     element("td.picture", lane(host, nowMs)),
     ...rateCells(host.rates),
   );

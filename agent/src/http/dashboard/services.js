@@ -69,12 +69,14 @@ function row(summary) {
   const { service, cause, progress, hosts, affected } = summary;
   const names = affected > 0 && element("small", someOf(summary.affected_hosts, affected));
   if (names) names.title = names.textContent ?? "";
+  const limit = summary.rate_limits?.find((limit) => limit.service === service);
+  const used = limit !== undefined && element("small", `rate limit ${limit.limit}, ${number(limit.used)} used`);
   const made = element(
     `tr.${summary.verdict}`,
     element("td.name", serviceLink(service)),
     element("td.status", ...badges(summary)),
     element("td.since", ...since(summary)),
-    element("td.cause", cause, progress && element("small", progress)),
+    element("td.cause", cause, progress && element("small", progress), used),
     element("td.hosts", affected > 0 ? `${affected} of ${plural(hosts, "host")}` : plural(hosts, "host"), names),
     element("td.picture", sparkline(summary.traffic)),
     figure("mean latency", summary.mean_latency_us === null ? "–" : latency(summary.mean_latency_us)),

@@ -60,7 +60,18 @@ export interface CalledInstances {
   omitted: number;
 }
 
+export interface RateLimit {
+  service: string;
+  limit: string;
+  is_per_host: boolean;
+  is_enforced: boolean;
+  used: number;
+  hosts: number;
+  share?: { calls: number; used: number };
+}
+
 export interface Summary {
+  rate_limits?: RateLimit[];
   reduced_instances?: ReducedInstance[];
   service: string;
   verdict: Verdict;
@@ -112,6 +123,7 @@ export interface Lane {
   rates: Calls<number> | null;
   states: { ago_ms: number; state: string }[];
   rejections?: RejectionPeriod[];
+  rate_limits?: RateLimit[];
 }
 
 export interface RejectionPeriod {

@@ -91,7 +91,9 @@ pub(super) fn resolved_command(naming: &Naming, mut command: Command) -> Command
         | Command::Rejections { service } => {
             naming.resolve(service);
         }
-        Command::Workers { service } => service.iter_mut().for_each(|name| naming.resolve(name)),
+        Command::Workers { service } | Command::RateLimits { service } => {
+            service.iter_mut().for_each(|name| naming.resolve(name));
+        }
         Command::Policies => {}
     }
     command

@@ -33,6 +33,7 @@ async fn serve_command<S: Stream>(stream: S, request: &[u8], uid: Option<u32>, n
         Ok(Command::Override(request)) => line(views, commands.apply(request, views).await).await,
         Ok(Command::Policy { service }) => line(views, commands.policy(service).await).await,
         Ok(Command::Workers { service }) => line(views, commands.workers(service).await).await,
+        Ok(Command::RateLimits { service }) => line(views, commands.rate_limits(service).await).await,
         Ok(Command::Instances { service }) => line(views, commands.instances(service).await).await,
         Ok(Command::Baseline { service }) => line(views, commands.baseline(service).await).await,
         Ok(Command::Rejections { service }) => line(views, commands.rejections(service).await).await,

@@ -2,7 +2,7 @@
 
 use breaker_client::Client;
 use breaker_client::views::{
-    HostLane, Rates, ServiceSummary, ServiceView, ServicesView, Verdict, VerdictCounts, ViewRequest,
+    HostLane, RateLimitUse, Rates, ServiceSummary, ServiceView, ServicesView, Verdict, VerdictCounts, ViewRequest,
 };
 
 use super::exit::{CliError, Exit};
@@ -88,6 +88,7 @@ fn one(view: &ServiceView, screen: Screen) -> String {
     ];
     text.extend(summary.reduced_instances.iter().map(|instance| screen.fact("instance", &instance.to_string())));
     text.extend(facts.into_iter().filter_map(|(title, fact)| Some(screen.fact(title, &fact?))));
+    text.extend(summary.rate_limits.iter().map(|limit| screen.fact("limit", &limit.describe(&summary.service))));
     text += &super::pools::lines(&view.pools, "Its breaker is", screen);
     if !view.hosts.is_empty() {
         text.extend(["\n".to_owned(), hosts(&view.hosts).render(screen)]);
@@ -131,7 +132,14 @@ fn hosts(lanes: &[HostLane]) -> Table {
         };
         let limit = lane.rejections.iter().find(|period| period.is_ongoing && period.is_limit);
         let limit = limit.map(|period| format!("rejecting calls ({})", period.code));
-        let note = limit.into_iter().chain(Some(note).filter(|note| !note.is_empty())).collect::<Vec<_>>().join("; ");
+        let used =
+            lane.rate_limits.last().map(|of| of.share.map_or(format!("used {}", of.used), |share| share.to_string()));
+        let note = limit
+            .into_iter()
+            .chain(Some(note).filter(|note| !note.is_empty()))
+            .chain(used)
+            .collect::<Vec<_>>()
+            .join("; ");
         let cells = [lane.node.as_str().into(), Cell::of_state(lane.state)];
         table.push(cells.into_iter().chain(rates(lane.rates)).chain([note.into()]).collect());
     }
@@ -151,7 +159,8 @@ fn why(service: &ServiceSummary) -> String {
         Verdict::Recovering => format!("began {at_least}{} ago ({cause})", brief(ms)),
         Verdict::Overridden | Verdict::Healthy => cause.clone(),
     });
-    cause.into_iter().chain(service.progress.clone()).collect::<Vec<_>>().join("; ")
+    let limit = service.rate_limits.last().filter(|of| of.service == service.service).map(RateLimitUse::brief);
+    cause.into_iter().chain(service.progress.clone()).chain(limit).collect::<Vec<_>>().join("; ")
 }
 
 /// The cells of [`RATES`].

@@ -182,6 +182,11 @@ pub(crate) fn why(seen: &StatusView, service: &ServiceStatus) -> String {
         seen.warning(&service.service),
         summary.is_hearsay().then(|| "reported by peers".to_owned()),
         reason,
+        seen.status
+            .rate_limits_of(&service.service)
+            .pop()
+            .filter(|of| of.service == service.service)
+            .map(|of| of.brief() + &of.share.map(|share| format!("; this host {share}")).unwrap_or_default()),
     ];
     parts.into_iter().flatten().collect::<Vec<_>>().join("; ")
 }

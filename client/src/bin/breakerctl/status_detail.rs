@@ -38,12 +38,14 @@ pub(crate) fn render(seen: &StatusView, service: &ServiceStatus, peers: WithPeer
     let kinds =
         summary.details.filter(|_| summary.open_elsewhere_ms().is_none()).map(details::facts).unwrap_or_default();
     let checks = seen.status.mesh.checks.iter().find(|check| check.service == service.service).map(check);
+    let limits = seen.status.rate_limits_of(&service.service);
     for (title, content) in unknown
         .into_iter()
         .chain(enforcement)
         .chain(summary.reduced_instances().iter().map(|instance| ("instance", instance.to_string())))
         .chain(breaker(&summary))
         .chain(rejected)
+        .chain(limits.iter().map(|limit| ("limit", limit.describe(&service.service))))
         .chain(warning)
         .chain(evidence::facts(&summary))
         .chain(window(&service.window, summary.failure_rate().0))

@@ -134,6 +134,7 @@ fn in_opening(phase: Phase, evidence: Evidence) -> ServiceStatus {
 
 pub(crate) fn page(services: Vec<ServiceStatus>) -> StatusView {
     let status = FullStatus {
+        rate_limits: Vec::new(),
         workers: Vec::new(),
         page: StatusPage { agent: web(), services, next: None },
         details: DetailsPage::default(),
