@@ -73,7 +73,10 @@ impl Cluster {
             let agent = match run.mode {
                 Mode::Oracle | Mode::Unguarded | Mode::ShortBreaker | Mode::Throttle | Mode::Aimd => None,
                 Mode::Gossip | Mode::Local | Mode::Steps => Some(AgentSetup {
-                    config: Arc::new(config_of(number, scenario, run.mode, &fabric)?),
+                    configs: scenario
+                        .configs_of(number)
+                        .map(|(from, file)| Ok((from, Arc::new(config_of(number, file, run, &fabric)?))))
+                        .collect::<Result<_, Box<dyn Error>>>()?,
                     zone: scenario.zone_of(number).map(str::to_owned),
                     keyring: Arc::clone(&keyrings[scenario.topology.pool_of(number).unwrap_or(0)]),
                     fleet_keyring: fleet_keyring.clone(),
@@ -108,10 +111,11 @@ impl Cluster {
 }
 
 /// Returns the configuration that a user would give this host.
-fn config_of(host: usize, scenario: &Scenario, mode: Mode, fabric: &Fabric) -> Result<Config, Box<dyn Error>> {
+fn config_of(host: usize, file: &Config, run: &Run, fabric: &Fabric) -> Result<Config, Box<dyn Error>> {
+    let (scenario, mode) = (&run.scenario, run.mode);
     let given = |text: String| Given { text, by: GivenBy::CommandLine };
     let address = |host| fabric.port(&Endpoint::Host(host)).gossip_address().to_string();
-    let mut config = scenario.agent.clone();
+    let mut config = file.clone();
     let is_on = config.gossip.on.value && mode != Mode::Local;
     // The keyring file is not read: the agent gets its keys directly. Peers use its listen address.
     config.gossip.keyring.value = Some(PathBuf::from("in-memory"));

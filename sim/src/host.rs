@@ -93,7 +93,8 @@ pub struct Setup {
 /// What an agent needs to know of its cluster.
 #[derive(Clone)]
 pub struct AgentSetup {
-    pub config: Arc<Config>,
+    /// The versions of its configuration file, each with the time at which it is written. The first is there from the start.
+    pub configs: Arc<[(Duration, Arc<Config>)]>,
     /// The failure domain it is in.
     pub zone: Option<String>,
     /// The keyring that a new host is provisioned with. Operators update it when they rotate the keys.
@@ -363,7 +364,8 @@ impl Host {
     async fn live(&self, agent: &AgentSetup) -> Ended {
         let (listener, dialer) = listener::in_memory();
         let identity = self.begin_life(agent, dialer);
-        let gossip = agent.config.gossip.on.value.then(|| self.gossip(agent)).transpose()?;
+        let config = agent.config(self.around.clock.now());
+        let gossip = config.gossip.on.value.then(|| self.gossip(agent)).transpose()?;
         let observer = Some(self.observer(identity.incarnation));
         self.around.world.host_changed(self.number, self.around.clock.now(), HostChange::Started);
         let (clock, guards) = (clock::Clock::start(), agent.guards);
@@ -372,7 +374,7 @@ impl Host {
         let seams = Seams {
             listener,
             gossip,
-            fleet: agent.config.fleet.as_ref().map(|_| self.fleet(agent)).transpose()?,
+            fleet: config.fleet.as_ref().map(|_| self.fleet(agent)).transpose()?,
             identity,
             clock,
             guards,
@@ -381,7 +383,7 @@ impl Host {
             http: Doors::default(),
             proxies: breaker_agent::proxies::Doors::default(),
             pinger: Some(self.pinger()),
-            reload: Some(agent.reload()),
+            reload: Some(agent.reload(&self.around.clock)),
             log: None,
             memory,
             watchdog: None,
@@ -394,7 +396,7 @@ impl Host {
         };
         tokio::select! {
             biased;
-            stopped = daemon::run(Arc::clone(&agent.config), seams, self.stop.notified()) => Ok(stopped?),
+            stopped = daemon::run(config, seams, self.stop.notified()) => Ok(stopped?),
             never = replays => never,
         }
     }
@@ -504,7 +506,7 @@ impl Host {
             seed,
             incarnation,
             born_ms: agent.wall_clock_ms(began),
-            gossip_address: agent.config.gossip.on.value.then(|| self.port.gossip_address()),
+            gossip_address: agent.config(began).gossip.on.value.then(|| self.port.gossip_address()),
             uid: None,
             operators: BTreeSet::new(),
         }
@@ -541,10 +543,17 @@ impl AgentSetup {
         self.keyring.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// A reload reads the same configuration again.
-    fn reload(&self) -> Reload {
-        let config = Arc::clone(&self.config);
-        Reload { read: Arc::new(move || Ok(Config::clone(&config))), wanted: Arc::default(), runner: Runner::Inline }
+    fn config(&self, at: Duration) -> Arc<Config> {
+        Arc::clone(&self.configs[self.configs.partition_point(|(from, _)| *from <= at) - 1].1)
+    }
+
+    fn reload(&self, clock: &Clock) -> Reload {
+        let (agent, now) = (self.clone(), clock.reader());
+        Reload {
+            read: Arc::new(move || Ok(Config::clone(&agent.config(now())))),
+            wanted: Arc::default(),
+            runner: Runner::Inline,
+        }
     }
 
     /// How peers of this agent become known.

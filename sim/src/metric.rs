@@ -96,6 +96,15 @@ pub const METRICS: &[Metric] = &[
     Metric { name: "unrelated_served", unit: Unit::Share, better: Better::Higher },
     // Per 100 requested calls: 1 for a call without a good answer, plus 0.1 for a failed attempt or 1 for a timeout.
     number("cost"),
+    // Only with a `rate_limit`: the permits in a span of its `per`, relative to its `calls`. These are the highest and the
+    // lowest span after the first 5 s, and the last one.
+    number("rate_limit_peak"),
+    Metric { name: "rate_limit_trough", unit: Unit::Share, better: Better::Higher },
+    Metric { name: "rate_limit_final", unit: Unit::Share, better: Better::Higher },
+    // The share of the calls, other than those of jobs, that it allowed.
+    Metric { name: "rate_limit_users", unit: Unit::Share, better: Better::Higher },
+    // The longest time in which a job on a live host got no permit.
+    millis("rate_limit_job_gap_ms"),
     // The agents' estimate of the rejected calls that would have failed.
     number("spared_calls"),
     // The views' verdicts during real incidents, and the share that was right. `world/views` defines the truth.

@@ -269,12 +269,12 @@ pub enum Cuts {
 }
 
 /// What an operator does.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq)]
 pub enum Command {
     /// Overrides a service or announces its deploy, for the whole cluster. It lasts as long as its fault.
     ClusterOverride { action: Action, service: String },
-    /// Reloads the agent's configuration.
-    Reload,
+    /// Reloads the agent's configuration, after replacing it if there is a new one.
+    Reload(Option<Box<Config>>),
     /// Installs a new gossip key, makes it the primary key, and removes the old one.
     RotateKeys,
 }
@@ -410,6 +410,17 @@ impl Scenario {
         self.faults.iter().find(joins).map(|fault| fault.at)
     }
 
+    /// Returns the versions of a host's configuration file, each with the time at which it is written.
+    pub fn configs_of(&self, host: usize) -> impl Iterator<Item = (Duration, &Config)> {
+        let reloads = self.faults.iter().filter_map(move |fault| match &fault.what {
+            FaultKind::Operator { host: on, command: Command::Reload(Some(config)) } if *on == host => {
+                Some((fault.at, &**config))
+            }
+            _ => None,
+        });
+        std::iter::once((Duration::ZERO, &self.agent)).chain(reloads)
+    }
+
     /// How far a host's wall clock is ahead, in milliseconds.
     pub fn clock_ahead_ms(&self, host: usize) -> i64 {
         let ahead = |fault: &Fault| match &fault.what {
@@ -508,7 +519,7 @@ impl std::fmt::Display for Command {
                 let name = Self::ACTIONS.iter().find(|(_, known)| known == action).map_or("", |(name, _)| name);
                 write!(f, "{name} {service}")
             }
-            Self::Reload => f.write_str("reload"),
+            Self::Reload(_) => f.write_str("reload"),
             Self::RotateKeys => f.write_str("rotate-keys"),
         }
     }

@@ -44,6 +44,7 @@ mod openings;
 mod oracle;
 pub(crate) mod overrides;
 mod per_host;
+mod permits;
 mod pings;
 mod plots;
 mod record_experience;

@@ -32,7 +32,7 @@ fn fabric(run: &Run) -> Fabric {
 
 fn config(agent: &str, hosts: usize, mode: Mode) -> Config {
     let run = run(hosts, agent);
-    config_of(1, &run.scenario, mode, &fabric(&run)).unwrap()
+    config_of(1, &run.scenario.agent, &Run { mode, ..run.clone() }, &fabric(&run)).unwrap()
 }
 
 #[test]

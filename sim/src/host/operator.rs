@@ -21,7 +21,7 @@ use crate::plan::Command;
 use crate::world::Reply;
 
 /// A command to carry out.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq)]
 pub struct Task {
     /// The index of its fault.
     pub fault: usize,
@@ -55,7 +55,7 @@ impl Host {
                 Command::ClusterOverride { action, service } => {
                     self.override_cluster(agent, &client, &task, *action, service).await;
                 }
-                Command::Reload => {
+                Command::Reload(_) => {
                     if answered(async || client.reload().await).await.is_ok() {
                         self.around.world.accepted(task.fault);
                     }

@@ -34,7 +34,7 @@ fn host(chance: u64) -> Host {
 fn agent() -> AgentSetup {
     AgentSetup {
         fleet_keyring: None,
-        config: Arc::default(),
+        configs: Arc::new([Default::default()]),
         zone: Some("east".to_owned()),
         keyring: Arc::new(Mutex::new(Keyring::generate(&mut StdRng::seed_from_u64(1)))),
         clock_ahead_ms: 0,

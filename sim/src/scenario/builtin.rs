@@ -101,7 +101,9 @@ pub const BUILT_IN: &[BuiltIn] = files! {
     "instance-errors" "instance-slow" "instance-dead" "instance-all-bad" "instance-bad-link" "instance-partition"
     "instance-liar" "instance-most-hang" "instance-distant-backup" "instance-full-hang" "instance-long-hang"
     "instance-growing-slowdown" "instance-brief-queue" "instance-full-slow" "instance-most-dead" "instance-full-trip"
-    "repeat-stalls" "repeat-overload" "failing-bursts";
+    "repeat-stalls" "repeat-overload" "failing-bursts"
+    "rate-limit-users" "rate-limit-partition" "rate-limit-loss" "rate-limit-crash" "rate-limit-leave" "rate-limit-join"
+    "rate-limit-restart" "rate-limit-reload" "rate-limit-many-hosts";
     "outage" "hang" "blip" "brownout" "cold" "mild-overload" "errors-35"
     "errors-60" "hang-30" "quota" "slower-after" "cache-hits" "long-calls"
     "one-host-glitch" "one-caller-blip" "lone-blip" "lone-brownout" "busy-errors-40"

@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use breaker_agent::core::breaker::state::StateKind;
+use breaker_agent::core::calls::wait::WaitClass;
 use breaker_client::Standing;
 use rand::RngExt;
 use rand::rngs::StdRng;
@@ -16,6 +17,7 @@ use crate::plan::{Callers, FaultKind, Mode};
 use super::World;
 use super::facts::{CallEvent, WorldEvent};
 use super::ledger::{FailedCall, Reported, SecondAttempts};
+use super::permits::{Permit, class_of};
 use super::roster::PathId;
 use super::scopes;
 use super::truth::Window;
@@ -140,12 +142,16 @@ impl World {
         let (at, Asked { host, service, .. }) = (self.now(), asked);
         let state = &mut *self.lock();
         let (odds, capacity) = (state.odds(at, *host, *service), state.capacity(at, *service));
-        let needless = state.spare.rejected(*service, capacity, odds);
+        // A rate limit applies whatever the service could bear, and is no sign of an incident.
+        let is_intended = state.facts.ledger.last(*host, *service).rate_limited == Some(at);
+        let needless = if is_intended { 0.0 } else { state.spare.rejected(*service, capacity, odds) };
         state.facts.ledger.bin(*service, asked.at).refused += 1;
-        state.facts.ledger.last_mut(*host, *service).rejected = Some(at);
         state.facts.ledger.needless += needless;
         state.experience_attempt(at, *host, *service);
-        state.experience_loss(at, *host, *service);
+        if !is_intended {
+            state.facts.ledger.last_mut(*host, *service).rejected = Some(at);
+            state.experience_loss(at, *host, *service);
+        }
         state.watch.see_call(*host, CallEvent::Rejected { needless });
     }
 
@@ -168,6 +174,36 @@ impl World {
         let mut state = self.lock();
         state.facts.ledger.last_mut(host, path).limited = Some(at);
         state.happened(at, &WorldEvent::Limited { host, path, reason });
+    }
+
+    /// Records a rejection with the code `rate_limited`, by the limit of the name `by`.
+    pub(crate) fn rate_limited(&self, host: usize, service: PathId, by: &str, callers: &Callers) {
+        let at = self.now();
+        let facts = &mut self.lock().facts;
+        facts.ledger.last_mut(host, service).rate_limited = Some(at);
+        if let Some(name) = facts.roster.find(by).and_then(|path| facts.permits.0.get_mut(&path)) {
+            name.rejected_users += usize::from(class_of(callers) != WaitClass::Job);
+        }
+    }
+
+    /// Records a call for each `rate_limit` on its path that is enforced on it.
+    pub(crate) fn charge(&self, Asked { host, service, .. }: &Asked, standing: Option<&Standing>, callers: &Callers) {
+        let (at, host) = (self.now(), *host);
+        let state = &mut *self.lock();
+        if state.facts.permits.0.is_empty() || standing.is_some_and(|standing| *standing != Standing::Allowed) {
+            return;
+        }
+        let levels = state.facts.roster.levels(*service).to_vec();
+        let is_lifted = |path: &PathId| {
+            matches!(state.facts.agents.of(host, *path).state, StateKind::Disabled | StateKind::MetricsOnly)
+        };
+        let permit = Permit { at, host, started: state.facts.truth.host(host).since, class: class_of(callers) };
+        for path in if levels.iter().any(is_lifted) { Vec::new() } else { levels } {
+            if let Some(name) = state.facts.permits.0.get_mut(&path) {
+                name.permits.push(permit);
+                state.happened(at, &WorldEvent::Charged { host, path });
+            }
+        }
     }
 
     /// The call goes ahead; `standing` is none where no agent was asked.

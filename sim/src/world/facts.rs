@@ -18,6 +18,7 @@ use super::HostChange;
 use super::agents::{AgentStates, BreakerState};
 use super::ledger::Ledger;
 use super::overrides::OverrideRegister;
+use super::permits::Permits;
 use super::roster::{PathId, Roster};
 use super::truth::Truth;
 
@@ -100,6 +101,7 @@ pub(crate) struct Facts {
     pub(crate) agents: AgentStates,
     pub(crate) ledger: Ledger,
     pub(crate) overrides: OverrideRegister,
+    pub(crate) permits: Permits,
 }
 
 impl Facts {
@@ -131,6 +133,8 @@ pub(crate) enum WorldEvent<'a> {
     /// A breaker admitted a call, and its state has not changed since the acquire.
     /// `succeeded_at` is the latest success on this path in the call's request scope.
     Granted { host: usize, path: PathId, succeeded_at: Option<Duration> },
+    /// A call goes ahead under the `rate_limit` of this path.
+    Charged { host: usize, path: PathId },
     /// An agent rejected a call because earlier ones are overdue.
     Limited { host: usize, path: PathId, reason: &'a str },
     /// An agent pings a service.

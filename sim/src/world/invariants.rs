@@ -23,6 +23,7 @@
 //! | S5, S6, S7 | only the permitted probes and the ramp's share get through |
 //! | S14, S15 | every rejection has a current cause |
 //! | S16, L11 | agents list live hosts, and forget departed ones |
+//! | S17 | the permits of a name exceed its `rate_limit` by at most the bursts |
 //! | L1 | an outage is detected after few failed calls |
 //! | L2, L3, L4, L12 | traffic returns to a healthy service within a bound |
 //! | L5, L6, L7 | hosts catch up after a partition, a restart or a pause |
@@ -57,6 +58,7 @@ mod permission;
 mod probes;
 mod protection;
 mod ramp;
+mod rate_limit;
 mod readmission;
 mod returning;
 mod trips;
@@ -123,6 +125,7 @@ impl Judge {
             Box::<cause::HasCause>::default(),
             Box::new(limits::LimitsHaveCause),
             Box::new(membership::DepartedAreForgotten),
+            Box::new(rate_limit::WithinLimit),
             Box::<protection::Protected>::default(),
             Box::new(closing::Closing::of_the_well()),
             Box::<probes::InTime>::default(),

@@ -121,6 +121,8 @@ pub(crate) struct LastCalls {
     pub(crate) rejected: Option<Duration>,
     /// When a call was rejected because earlier ones were overdue.
     pub(crate) limited: Option<Duration>,
+    /// When a `rate_limit` last rejected a call.
+    pub(crate) rate_limited: Option<Duration>,
     /// When a request began that waits for its responses.
     pub(crate) patient_request: Option<Duration>,
     /// When the longest `Retry-After` ends, with the agent's cap and jitter.

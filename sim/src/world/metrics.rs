@@ -19,6 +19,7 @@ mod false_opens;
 mod losses;
 mod outage;
 mod pings;
+mod rate_limit;
 mod recovery;
 mod sides;
 mod warnings;
@@ -150,7 +151,11 @@ impl MetricsCollector {
             ("gossip_bytes_per_host_s", gossips.map(|network| network.gossip_bytes_per_host_s)),
             ("digest_bytes_max", gossips.map(|it| it.digest_bytes_max as f64).filter(|bytes| *bytes > 0.0)),
         ];
-        measured.into_iter().map(|(name, value)| (name.to_owned(), value)).collect()
+        measured
+            .into_iter()
+            .chain(rate_limit::metrics(facts, at))
+            .map(|(name, value)| (name.to_owned(), value))
+            .collect()
     }
 }
 

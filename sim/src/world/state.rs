@@ -27,6 +27,7 @@ use super::odds::{Odds, OddsCache};
 use super::openings::Openings;
 use super::oracle::{CurrentCapacity, Oracle};
 use super::overrides::OverrideRegister;
+use super::permits::Permits;
 use super::plots::HostStates;
 use super::rejections::SpareCapacity;
 use super::roster::{PathId, Roster};
@@ -105,6 +106,7 @@ impl State {
             swept: 0,
             facts: Facts {
                 truth: Truth::new(hosts, &run.scenario.faults),
+                permits: Permits::of(run, &roster),
                 roster,
                 agents: AgentStates::default(),
                 ledger: Ledger::default(),

@@ -9,5 +9,6 @@ mod many_runs;
 mod operators;
 mod own_system;
 mod pools;
+mod rate_limits;
 mod released_files;
 mod twins;

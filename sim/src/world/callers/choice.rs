@@ -73,7 +73,7 @@ impl Applications {
         asked: Asked,
         rejected: &Rejected,
     ) -> (CallResult, bool) {
-        self.record_limit(first, rejected);
+        self.record_limit(request, first, rejected);
         request.reserves.inspect(|reserves| reserves.release(guarded.name, CallResult::Refused, Instant::now()));
         self.world.refused(&self.world.attribute(asked, first.service));
         (CallResult::Refused, false)

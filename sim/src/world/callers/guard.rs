@@ -56,7 +56,7 @@ impl Applications {
             let client = client.clone().with_wait(callers.pattern.wait);
             let acquired = client.acquire_with(to.name, self.options(request, to)).await.map(Permit::into_owned);
             return acquired
-                .inspect_err(|rejected| self.record_limit(to, rejected))
+                .inspect_err(|rejected| self.record_limit(request, to, rejected))
                 .ok()
                 .map(|permit| Pass::Agent(permit, None));
         }
@@ -78,9 +78,12 @@ impl Applications {
         AcquireOptions { timeout, ..AcquireOptions::default() }
     }
 
-    pub(super) fn record_limit(&self, to: Destination<'_>, rejected: &Rejected) {
-        if let Some(rejection) = rejected.rejection().filter(|rejection| rejection.reason.code == "calls_overdue") {
-            self.world.limited(self.host, to.service, &rejection.reason.text);
+    pub(super) fn record_limit(&self, request: &Request<'_>, to: Destination<'_>, rejected: &Rejected) {
+        let Some(rejection) = rejected.rejection() else { return };
+        match rejection.reason.code.as_str() {
+            "calls_overdue" => self.world.limited(self.host, to.service, &rejection.reason.text),
+            "rate_limited" => self.world.rate_limited(self.host, to.service, &rejection.service, request.callers),
+            _ => {}
         }
     }
 

@@ -234,6 +234,7 @@ impl Applications {
         let policy_timeout = self.world.policy_timeout(to.service).filter(|timeout| *timeout < own_timeout);
         let limit = policy_timeout.and(pass.permit().and_then(Permit::call_timeout)).unwrap_or(own_timeout);
         let (mut attempt, began) = (self.world.grant(asked, pass.permit().map(Permit::standing)), Instant::now());
+        self.world.charge(asked, pass.permit().map(Permit::standing), request.callers);
         request.reserves.inspect(|reserves| reserves.record_sent(guarded));
         let came = self.call(request, to, if request.callers.is_blocking { own_timeout } else { limit }, rng).await?;
         request.reserves.inspect(|reserves| reserves.release(guarded, came, began));

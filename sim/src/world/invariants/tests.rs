@@ -13,6 +13,7 @@ mod limits;
 mod liveness;
 mod operators;
 mod ramp;
+mod rate_limit;
 mod readmission;
 mod safety;
 
@@ -59,8 +60,8 @@ fn a_run_in_which_nothing_happens_breaks_nothing() {
 fn every_invariant_is_in_the_result_once_and_says_what_it_is() {
     let names: Vec<String> = stand(2, vec![]).finish().invariants.into_iter().map(|it| it.name).collect();
     let expected = [
-        "S1", "S2", "S4", "S5", "S6", "S7", "S8", "S12", "S13", "S14", "S15", "S16", "L1", "L2", "L3", "L4", "L5",
-        "L6", "L7", "L8", "L9", "L10", "L11", "L12", "V1", "V2",
+        "S1", "S2", "S4", "S5", "S6", "S7", "S8", "S12", "S13", "S14", "S15", "S16", "S17", "L1", "L2", "L3", "L4",
+        "L5", "L6", "L7", "L8", "L9", "L10", "L11", "L12", "V1", "V2",
     ];
     assert_eq!(names, expected);
 }

@@ -90,12 +90,13 @@ impl Rest {
 }
 
 /// Whether all faults are over for good. A run without any, or with one that goes on to the end, is as long as it is
-/// meant to be: it shows that nothing happens.
+/// meant to be: it shows that nothing happens. So is one with a rate limit, whose shares move without any trip.
 fn is_done(facts: &Facts) -> bool {
     let mut faults = facts.truth.faults().peekable();
     let no_faults = faults.peek().is_none();
     !no_faults
         && !facts.roster.is_operated
+        && facts.permits.0.is_empty()
         && faults.all(|(fault, begun, ended)| match fault.what {
             FaultKind::Crash { .. } | FaultKind::RollingRestart { .. } => begun.is_some(),
             _ => ended.is_some(),

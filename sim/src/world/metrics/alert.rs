@@ -64,6 +64,7 @@ impl Alert {
             | WorldEvent::Polled { .. }
             | WorldEvent::Replied { .. }
             | WorldEvent::Limited { .. }
+            | WorldEvent::Charged { .. }
             | WorldEvent::Sweep => {}
         }
     }

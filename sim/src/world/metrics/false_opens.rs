@@ -47,6 +47,7 @@ impl FalseOpens {
             | WorldEvent::Limited { .. }
             | WorldEvent::Fault
             | WorldEvent::Pinged { .. }
+            | WorldEvent::Charged { .. }
             | WorldEvent::Sweep => {}
         }
     }

@@ -74,6 +74,7 @@ impl Outage {
             | WorldEvent::Pinged { .. }
             | WorldEvent::Polled { .. }
             | WorldEvent::Replied { .. }
+            | WorldEvent::Charged { .. }
             | WorldEvent::Sweep => {}
         }
     }

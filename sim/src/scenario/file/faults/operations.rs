@@ -6,6 +6,7 @@ use breaker_client::wire::Action;
 use super::super::services::service_named;
 use super::Reader;
 use crate::plan::{Command, FaultKind};
+use crate::scenario::file::agent::agent;
 use crate::scenario::file::scalar::{duration, required, text, time};
 
 /// `{run: force-open, service: payments, host: h1}`. The command runs on each host named, or on h0.
@@ -14,7 +15,7 @@ pub(super) fn operator<'a>(
     value: &Found<'a>,
     line: &Section<'a>,
 ) -> Option<Vec<FaultKind>> {
-    let section = value.section(&["run", "service", "host"], reader.findings);
+    let section = value.section(&["run", "service", "host", "agent"], reader.findings);
     let endpoints = reader.stage.endpoints;
     let hosts = section.found("host").map_or(Some(vec![0]), |found| endpoints.set_of_hosts(&found, reader.findings))?;
     let run = required(value, &section, "run", reader.findings)?;
@@ -27,13 +28,18 @@ pub(super) fn operator<'a>(
             let services = service_named(&service, endpoints, reader.findings)?;
             services.into_iter().map(|service| Command::ClusterOverride { action, service }).collect()
         }
-        (None, "reload") => vec![Command::Reload],
+        (None, "reload") => {
+            vec![Command::Reload(section.found("agent").map(|found| Box::new(agent(&found, reader.findings))))]
+        }
         (None, "rotate-keys") => vec![Command::RotateKeys],
         (None, _) => {
             run.refuse(reader.findings, &one_of(&names));
             return None;
         }
     };
+    if let Some(found) = section.found("agent").filter(|_| name != "reload") {
+        found.complain(reader.findings, format!("{name} takes no configuration"));
+    }
     match (action, line.found("for"), section.found("service")) {
         (None, _, Some(service)) => service.complain(reader.findings, format!("{name} takes no service")),
         (Some(Action::Deploy), None, _) => {

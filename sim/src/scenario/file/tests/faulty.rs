@@ -235,7 +235,8 @@ fn bounds_of_expect_have_the_units_of_their_metrics() {
         queue_delay_max, collapse_seconds, brownout_goodput, recovered, oracle_recovered, recovered_excess, \
         lost_demand_seconds, relapses, succeeded_calls, failed_calls, timed_out_calls, rejected_calls, \
          second_attempts, saved_requests, \
-         needless_rejections, unserved_calls, served_share, unrelated_served, cost, spared_calls, \
+         needless_rejections, unserved_calls, served_share, unrelated_served, cost, rate_limit_peak, rate_limit_trough, rate_limit_final, rate_limit_users, rate_limit_job_gap, \
+         spared_calls, \
          verdicts_in_trouble, right_verdicts, verdicts_in_health, false_alarms, start_error, end_error, moved_starts, \
          wrong_trends, missing_failures, wrong_outliers, pings_per_interval, ping_gap, gossip_bytes_per_host_s, datagrams_per_host_s, digest_bytes_max, spread_p50, \
           spread_p99, spread_max, fleet_spread, spread_datagrams_per_host or spread_bytes_per_host"
@@ -292,6 +293,7 @@ fn operations_are_checked() {
         ("at: 1s, operator: {run: force-open}", "expected the key service"),
         ("at: 1s, for: 2s, operator: {run: reload}", "reload has no duration"),
         ("at: 1s, operator: {run: reload, service: a}", "reload takes no service"),
+        ("at: 1s, operator: {run: rotate-keys, agent: {}}", "rotate-keys takes no configuration"),
         ("at: 1s, for: 2s, join: h1", "join has no duration"),
         ("at: 1s, clock_skew: {hosts: h1, ahead: 1h}", "expected 0s"),
         ("at: 0s, clock_skew: {hosts: h1}", "expected either ahead or behind"),

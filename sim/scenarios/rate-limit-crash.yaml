@@ -1,0 +1,12 @@
+# A host with a share of a rate limit crashes. The others take that share after 30 s.
+name: rate-limit-crash
+duration: 55s
+hosts: 3
+agent: {services: {api: {circuit_breaker: {rate_limit: {calls: 200, per: 10s}}}}}
+services:
+  api: {capacity: 1000%, latency: 20ms}
+callers:
+  - {service: api, rate: 15/s, workers: 4, wait: 60s, timeout: 1s}
+faults:
+  - {at: 10s, crash: 1}
+expect: {rate_limit_peak: 1.05, rate_limit_trough: 60%, rate_limit_final: 85%, rate_limit_job_gap: 2s}
