@@ -55,6 +55,7 @@ const BANS: &[Ban] = &[
 const TESTS_OF_CORE: &[&str] = &[
     "agent/core/src/breaker/backoff/tests.rs",
     "agent/core/src/checks/tests.rs",
+    "agent/core/src/rate_limit/tests/cluster.rs",
     "agent/core/src/outage/error_rate/tests.rs",
     "agent/core/src/breaker/adaptive/tests.rs",
 ];

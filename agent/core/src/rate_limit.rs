@@ -35,8 +35,9 @@ pub struct ShareReport {
     pub claim: Rate,
     /// By [`WaitClass`]. A class without recent calls has none.
     pub demand: [Option<Rate>; 3],
-    /// Its calls since the previous report, less refunds: those without a wait, and those with one.
-    pub new_calls: [i32; 2],
+    /// The cost of its calls since the previous report, less refunds: of those without a wait, and of those with one. It is
+    /// in nanoseconds of its own limit, so that a host with a higher limit does not take the turns of the others.
+    pub spent: [i64; 2],
     /// The tokens that it has left unused since the previous report, for each host with a backlog.
     pub spare: Duration,
     /// Its calls in the last period of the limit.

@@ -50,7 +50,7 @@ impl Driver {
             let registry = &mut self.engine.registry;
             let outcome = match registry.service_of(permit).cloned().zip(registry.permits().peek(permit).copied()) {
                 Some((service, held)) if is_excused(registry.services(), &service, held.since) => {
-                    registry.charge_sent(now, service.as_str(), held.class);
+                    registry.forgo_refund(now, permit);
                     Outcome::Cancelled
                 }
                 _ => Outcome::Abandoned,

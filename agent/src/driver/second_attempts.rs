@@ -5,13 +5,12 @@ use breaker_client::views::SecondAttempts;
 use breaker_client::wire::instances::SecondAttempt;
 
 use super::Driver;
-use crate::core::calls::wait::WaitClass;
 use crate::core::time::MonoTime;
 
 impl Driver {
     pub(super) fn count_second_attempt(&mut self, now: MonoTime, attempt: &SecondAttempt) {
         if attempt.is_late {
-            self.engine.registry.charge_sent(now, &attempt.service, WaitClass::Immediate);
+            self.engine.registry.charge_overtaken(now, &attempt.service);
         }
         let services = self.engine.services();
         if let Some(view) = services.view(&attempt.service) {

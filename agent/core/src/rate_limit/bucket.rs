@@ -34,10 +34,10 @@ impl Bucket {
         Duration::from_nanos(u64::try_from(needed - self.balance(now)).unwrap_or(0))
     }
 
-    /// Takes the tokens of `calls`, or returns them if that is negative.
-    pub(super) fn charge(&mut self, now: MonoTime, limit: RateLimit, calls: i64, debt_max: Duration) {
+    /// Takes `cost` nanoseconds, or returns them if that is negative.
+    pub(super) fn charge(&mut self, now: MonoTime, cost: i64, debt_max: Duration) {
         self.fill(now);
-        let balance = self.balance.saturating_sub(calls.saturating_mul(nanos(limit.gap())));
+        let balance = self.balance.saturating_sub(cost);
         self.balance = balance.clamp(-nanos(debt_max), self.capacity);
     }
 

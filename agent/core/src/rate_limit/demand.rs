@@ -31,13 +31,17 @@ impl Demand {
         self.waits_until = now + ASKS_EVERY;
     }
 
+    pub(super) fn is_waiting(&self, now: MonoTime) -> bool {
+        now < self.waits_until
+    }
+
     pub(super) fn review(&mut self, now: MonoTime, elapsed: Duration, limit: RateLimit, debt: Duration) -> Rate {
         let cost = limit.gap().saturating_mul(std::mem::take(&mut self.calls));
         // Rates far above the limit would only take longer to fade.
         self.rate = (faded(self.rate, elapsed, SMOOTHED_OVER) + ppm(cost, SMOOTHED_OVER + elapsed)).min(2 * WHOLE);
         self.peak = faded(self.peak, elapsed, PEAK_FADES_IN).max(self.rate + ppm(debt, REPAID_IN)).min(WHOLE);
         let doubled = (2 * self.peak.max(self.backlog)).clamp(BACKLOG_MIN, WHOLE);
-        self.backlog = if now < self.waits_until { doubled } else { self.backlog / 2 };
+        self.backlog = if self.is_waiting(now) { doubled } else { self.backlog / 2 };
         let estimate = self.peak.max(self.backlog);
         Rate::of(estimate, WHOLE).filter(|_| estimate >= ESTIMATE_MIN).unwrap_or_default()
     }

@@ -130,21 +130,22 @@ impl Limiter {
         let own =
             self.classes[class as usize].get_or_insert(Class { bucket, demand: Demand::default(), called_at: now });
         own.called_at = now;
-        own.bucket.charge(now, limit, charged, limit.per);
+        let cost = nanos(limit.gap()).saturating_mul(charged);
+        own.bucket.charge(now, cost, limit.per);
         own.demand.add_calls(asked);
         if waits && event == CallEvent::Refused {
             own.demand.note_waiting(now);
         }
-        self.charge_cluster(now, waits.into(), charged);
-        let new_calls = &mut self.report.new_calls[usize::from(waits)];
-        *new_calls = new_calls.saturating_add(i32::try_from(charged).unwrap_or(i32::MAX));
+        self.charge_cluster(now, waits.into(), cost);
+        let spent = &mut self.report.spent[usize::from(waits)];
+        *spent = spent.saturating_add(cost);
         let used = self.used.at(now.count_of(limit.per / SLICES));
         *used = used.saturating_add_signed(made);
     }
 
     pub(super) fn receive(&mut self, now: MonoTime, from: Reporter, report: ShareReport) {
-        for (bucket, calls) in report.new_calls.into_iter().enumerate() {
-            self.charge_cluster(now, bucket, calls.into());
+        for (bucket, cost) in report.spent.into_iter().enumerate() {
+            self.charge_cluster(now, bucket, cost);
         }
         let known = self.peers.get(&from.host).map(|peer| (peer.from.incarnation, peer.from.sequence));
         if known > Some((from.incarnation, from.sequence)) {
@@ -237,9 +238,9 @@ impl Limiter {
     }
 
     /// A host repays its own debt, so the others are held back by at most the two bursts.
-    fn charge_cluster(&mut self, now: MonoTime, bucket: usize, calls: i64) {
+    fn charge_cluster(&mut self, now: MonoTime, bucket: usize, cost: i64) {
         let debt_max = 2 * self.burst();
-        self.cluster[bucket].charge(now, self.limit, calls, debt_max);
+        self.cluster[bucket].charge(now, cost, debt_max);
     }
 
     fn review_demand(&mut self, now: MonoTime, elapsed: Duration) -> Demands {
@@ -282,7 +283,9 @@ impl Limiter {
     /// A share has room for random arrivals, which often stays unused. Returns each backlog's part of those tokens, and
     /// keeps this host's.
     fn divide_spare(&mut self, now: MonoTime, interval: Duration) -> Duration {
-        let unused: Duration = self.classes.iter_mut().flatten().map(|class| class.bucket.take_overflow(now)).sum();
+        // The turn of a waiting call comes only once the cluster leaves its tokens unused.
+        let spare = |class: &mut Class| Some(class.bucket.take_overflow(now)).filter(|_| !class.demand.is_waiting(now));
+        let unused: Duration = self.classes.iter_mut().flatten().filter_map(spare).sum();
         let peers = self.peers.values().filter(|peer| peer.report.backlog().is_some()).count() as u32;
         let part = unused.min(interval) / (peers + u32::from(self.report.backlog().is_some())).max(1);
         self.take_spare(part);
@@ -318,11 +321,11 @@ impl Limiter {
 
     fn take_report(&mut self, now: MonoTime) -> Option<ShareReport> {
         let (report, (sent, sent_at)) = (self.report, self.sent);
-        let has_changed = report != ShareReport { new_calls: [0; 2], spare: Duration::ZERO, used: report.used, ..sent };
+        let has_changed = report != ShareReport { spent: [0; 2], spare: Duration::ZERO, used: report.used, ..sent };
         let is_due = report.is_active() && (sent_at == MonoTime::START || now.since(sent_at) >= REPORT_EVERY);
         (has_changed || is_due || self.announcements > 0).then(|| {
             self.announcements = self.announcements.saturating_sub(1);
-            (self.sent, self.report.new_calls) = ((report, now), [0; 2]);
+            (self.sent, self.report.spent) = ((report, now), [0; 2]);
             report
         })
     }

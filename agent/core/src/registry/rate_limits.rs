@@ -1,6 +1,7 @@
 //! Routes reported calls, peers' reports, the member list and reloads to the [rate limits](crate::rate_limit).
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use super::Registry;
 use crate::admission::rate;
@@ -10,6 +11,7 @@ use crate::members::MemberView;
 use crate::name::{HostId, ServiceName};
 use crate::outcome::{Call, Outcome};
 use crate::rate_limit::{CallEvent, Reporter, ShareReport};
+use crate::services::permits::{Permit, PermitId};
 use crate::services::{Context, Path};
 use crate::time::MonoTime;
 
@@ -44,10 +46,10 @@ impl Registry {
         }
     }
 
-    /// Charges a call that was sent although its permit is returned, such as the slower of two attempts.
-    pub fn charge_sent(&mut self, now: MonoTime, service: &str, class: WaitClass) {
+    /// Charges a call that was sent although its permit was returned, as the slower of two attempts is.
+    pub fn charge_overtaken(&mut self, now: MonoTime, service: &str) {
         if let Some(path) = self.services.find(service).map(|slot| self.services.path(slot)) {
-            rate::record(&mut self.services, now, path, class, CallEvent::Reported(1));
+            rate::record(&mut self.services, now, path, WaitClass::Immediate, CallEvent::Reported(1));
         }
     }
 
@@ -58,10 +60,30 @@ impl Registry {
             && levels().all(|service| service.saturated().is_none() && service.backlog_reason().is_none())
     }
 
+    /// Keeps the charge of a permit that is about to be returned, although its call was sent.
+    pub fn forgo_refund(&mut self, now: MonoTime, id: PermitId) {
+        if let Some(permit) = self.permits.peek(id).filter(|permit| is_refundable(now, permit)).copied() {
+            let path = self.services.path(permit.service);
+            rate::record(&mut self.services, now, path, permit.class, CallEvent::Reported(1));
+        }
+    }
+
+    pub(super) fn refund(&mut self, now: MonoTime, permit: &Permit) {
+        if is_refundable(now, permit) {
+            let path = self.services.path(permit.service);
+            rate::record(&mut self.services, now, path, permit.class, CallEvent::Refunded);
+        }
+    }
+
     #[inline]
     pub(super) fn charge_unpermitted(&mut self, now: MonoTime, path: Path, call: &Call, calls: u32) {
         if call.outcome != Outcome::Cancelled {
             rate::record(&mut self.services, now, path, WaitClass::Immediate, CallEvent::Reported(calls));
         }
     }
+}
+
+/// Libraries also report some calls that they have sent as cancelled, such as a stream that stays quiet for a second.
+fn is_refundable(now: MonoTime, permit: &Permit) -> bool {
+    now.since(permit.since) < Duration::from_secs(1)
 }

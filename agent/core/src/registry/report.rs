@@ -5,7 +5,7 @@ use std::time::Duration;
 use super::held_slots::Borrower;
 use super::{Registry, ReportFate, Reported, UnknownPermit};
 use crate::admission::discount::{Discount, Effect, interpret};
-use crate::admission::{self, concurrency, rate, state};
+use crate::admission::{self, concurrency, state};
 use crate::breaker::notice::Notice;
 use crate::breaker::state::{State, StateKind};
 use crate::breaker::{Disposition, Grant, Settled};
@@ -14,7 +14,6 @@ use crate::calls::spans::Span;
 use crate::digest::Urgency;
 use crate::outcome::{Call, Outcome, Sequence};
 use crate::policy::Policy;
-use crate::rate_limit::CallEvent;
 use crate::services::SlotId;
 use crate::services::permits::{Holder, Permit, PermitId};
 use crate::services::users::Caller;
@@ -57,7 +56,7 @@ impl Registry {
         // An abandoned call may count as cancelled too, but it did wait for the service.
         let is_returned = call.outcome == Outcome::Cancelled;
         if is_returned {
-            rate::record(&mut self.services, context.now, path, permit.class, CallEvent::Refunded);
+            self.refund(context.now, &permit);
         }
         let (reported, out) = (call, context.now.since(permit.since));
         let call = interpret(&self.services, context.now, path, reported, out);

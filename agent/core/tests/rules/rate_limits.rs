@@ -57,6 +57,16 @@ fn only_an_unused_permit_is_refunded() {
 }
 
 #[test]
+fn permit_that_is_cancelled_after_a_second_stays_charged() {
+    let mut stand = Stand::new(limited(1));
+    let permits = [(); 5].map(|()| stand.permit(S));
+    for permit in permits {
+        stand.at_ms(1_000).report(permit, Cancelled).unwrap();
+    }
+    assert_eq!(allowed(&mut stand, S, 100), 1);
+}
+
+#[test]
 fn calls_without_a_permit_are_charged() {
     let mut stand = Stand::new(limited(1));
     for outcome in [Success, Failure, Cancelled] {

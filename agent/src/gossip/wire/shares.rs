@@ -27,7 +27,7 @@ struct WireShare {
     limit: Option<(u32, u32, bool)>,
     claim: u32,
     demand: [Option<u32>; 3],
-    new_calls: [i32; 2],
+    spent_ns: [i64; 2],
     spare_ns: u32,
     used: u64,
 }
@@ -68,14 +68,14 @@ impl WireShare {
             limit: limit.map(|limit| (limit.calls, per_ms(limit), limit.scope == Scope::Host)),
             claim: share.claim.ppm(),
             demand: share.demand.map(|demand| demand.map(Rate::ppm)),
-            new_calls: share.new_calls,
+            spent_ns: share.spent,
             spare_ns: share.spare.as_nanos().try_into().unwrap_or(u32::MAX),
             used: share.used,
         }
     }
 
     fn into_report(self) -> Option<LimitReport> {
-        let Self { service, limit, claim, demand: wire_demand, new_calls, spare_ns, used } = self;
+        let Self { service, limit, claim, demand: wire_demand, spent_ns, spare_ns, used } = self;
         let limit = limit.map(|(calls, per_ms, is_per_host)| RateLimit {
             calls,
             per: Duration::from_millis(per_ms.into()),
@@ -88,11 +88,11 @@ impl WireShare {
             }
         }
         let spare = Duration::from_nanos(spare_ns.into());
-        let share = ShareReport { claim: Rate::from_ppm(claim)?, demand, new_calls, spare, used };
+        let share = ShareReport { claim: Rate::from_ppm(claim)?, demand, spent: spent_ns, spare, used };
         Some(LimitReport { service: ServiceName::from_peer(&service).ok()?, limit, share })
     }
 }
 
 /// The bytes of one report without its name, and of all reports in a message.
-const FIELDS_MAX: usize = 65;
+const FIELDS_MAX: usize = 72;
 const REPORTS_MAX: usize = 1_000;
