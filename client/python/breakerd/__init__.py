@@ -8,14 +8,14 @@
     @payments.guard(fallback=charge_tomorrow)     # the same for functions and async functions
     def charge(order): ...
 
-If the agent is missing or stopped, calls are allowed: `permit.guarded` is False, and `client.counters` counts them. While
-it runs, its rejections and limits hold, however busy the process is. Share one client between all threads of a process.
+If the agent is missing or stopped, calls are allowed: `permit.guarded` is False, and `client.counters` counts them. While the
+agent runs, its rejections and limits apply, however busy the process is. Share one client between all threads of a process.
 
-Most calls need no request: the agent publishes its decisions on a page of shared memory, and a call reads one word of
-it. A background thread reports outcomes in batches. `agent/docs/socket.md` specifies the socket protocol, and
+Most calls need no request to the agent: it publishes its decisions on a page of shared memory, and a call reads one word of
+that page. A background thread reports outcomes in batches. `agent/docs/socket.md` specifies the socket protocol, and
 `agent/docs/shared-memory.md` the page. This package needs only the standard library.
 
-The modules at this level define the public names. The folders are internal, and `agent/docs/architecture.md` has their map.
+The modules at this level define the public names. The folders are internal, and `agent/docs/architecture.md` describes them.
 """
 
 from .best_of import BestOf

@@ -22,7 +22,7 @@ class BestOf:
     """Calls functions in turn until one succeeds, or raises the last one's exception. Thread-safe."""
 
     def __init__(self, *functions: Callable[..., Any], seed: int | None = None) -> None:
-        """Takes equivalent functions with the same arguments. If they return awaitables, so does this object."""
+        """Takes equivalent functions with the same arguments. If they return awaitables, so does a call of this object."""
         if not functions:
             raise ValueError("at least one candidate is required")
         self._known = [_Known(function) for function in functions]
@@ -92,7 +92,7 @@ class _Known:
 
 
 class _Watched:
-    """Records an attempt's outcome, except refusals, and suppresses its exception unless it is the last attempt."""
+    """Records an attempt's outcome, except rejections, and suppresses its exception unless it is the last attempt."""
 
     def __init__(self, best: BestOf, known: _Known, *, is_last: bool) -> None:
         self._best, self._known, self._is_last, self._began = best, known, is_last, monotonic()

@@ -73,17 +73,17 @@ T = TypeVar("T")
 
 @dataclass
 class Counters:
-    """A client's counters. Calls decided by the page appear up to 100 ms late."""
+    """A client's counters. Calls that are decided from the agent's page of shared memory are counted up to 100 ms late."""
 
-    granted: int = 0  # Calls let through, by the agent or its page.
+    granted: int = 0  # Calls allowed by the agent, directly or through its page.
     rejected: int = 0  # Calls rejected by the agent, its page, a local breaker or the reserve of a pool.
-    by_page: int = 0  # Of both, those decided by the page, without asking.
-    unguarded: int = 0  # Calls let through without a decision from the agent, for any reason.
+    by_page: int = 0  # The allowed and rejected calls that were decided from the page, without a request to the agent.
+    unguarded: int = 0  # Calls allowed without a decision from the agent, for any reason.
     late: int = 0  # Calls for which the agent did not answer in time.
     reports_lost: int = 0  # Calls whose outcome was not sent.
     reports_failed: int = 0  # Calls whose report the agent refused or did not acknowledge.
     connects: int = 0  # Attempts to connect.
-    connections: int = 0  # Of these, the ones that the agent accepted.
+    connections: int = 0  # Attempts to connect that the agent accepted.
 
 
 class Client:
@@ -91,45 +91,54 @@ class Client:
 
     `path` is the agent's socket. It defaults to `BREAKERD_SOCKET`, and without either the standard paths are tried. A wrong
     path raises no exception: calls are allowed, and `counters.unguarded` grows. `deadline` limits each request to the agent,
-    in seconds, up to 3,600; a call that the agent may reject waits until it has been silent for 250 ms more.
+    in seconds, up to 3,600. A call that the agent might reject waits longer: until the agent has been silent for another 250
+    ms.
 
     `service_name` is the name that callers use for this process, so that agents can name the service where an outage began;
     it defaults to `OTEL_SERVICE_NAME`.
 
     `namespace` separates this client's services from those of the same name elsewhere. It defaults to `BREAKERD_NAMESPACE`,
-    and an empty one is none. With an invalid one, the client logs the reason and allows all calls.
+    and an empty string means no namespace. If the namespace is invalid, the client logs the reason and allows all calls.
 
-    `local_breaker` decides calls while no agent answers. It is True for the defaults, or a `LocalBreaker`.
+    `local_breaker` enables the in-process breaker, which decides calls while no agent answers. Pass True for the default
+    settings, or a `LocalBreaker`.
 
-    `workers` is the number of requests that the program serves at once, such as its threads. The parallel calls of one
-    `breakerd.request()` hold one worker. A connection pool belongs in the option `pool` of `service` instead. `workers`
-    defaults to `BREAKERD_WORKERS`, or else to the server's processes times their threads. With several processes, calls
-    ask the agent unless the service answers in time, and their process uses under half of its part. With autoscaling it is
-    the maximum. It follows gunicorn's `TTIN` and `TTOU`, but not `pool_grow` in Celery's prefork. In an event loop, only
-    `async def` guards and the httpx adapter can wait. Other calls there are allowed instead if the size is known, and
-    otherwise rejected.
+    `workers` is the number of requests that the program serves at once, such as its number of threads. The parallel calls of
+    one `breakerd.request()` count as one worker. State the size of a connection pool with the option `pool` of `service`
+    instead. `workers` defaults to `BREAKERD_WORKERS`, or else to the server's processes times their threads. If the server
+    scales automatically, its maximum size is used. The detected size follows gunicorn's `TTIN` and `TTOU` signals, but not
+    `pool_grow` in Celery's prefork pool.
 
-    `wait` is how many seconds a call may wait for its permit, whatever would reject it. It may be `math.inf`. Calls go in
-    order of arrival, and get the usual rejection or fallback when the time is up, or if 100,000 are waiting. A call's latency
-    and the policy's time-out start after the wait. A cancellation, an interrupt or Celery's soft time limit ends the wait,
-    and nothing is reported. `close` rejects these calls while they wait.
+    If several processes share the workers, each call asks the agent for a permit, unless the service is answering in time and
+    the calling process uses under half of its own workers. In an event loop, only `async def` guards, `acquire_async` and the
+    asynchronous adapters can wait for a worker. Any other call there that would have to wait is allowed if the number of
+    workers is known, and rejected otherwise.
+
+    `wait` is how many seconds a call may wait for its permit instead of being rejected, whether by the breaker or by a limit
+    such as `max_concurrent` or `rate_limit`. It may be `math.inf`. Waiting calls proceed in order of arrival. A call gets the
+    usual rejection or fallback when its wait expires, or at once if 100,000 calls are already waiting. A call's latency and
+    the policy's timeout start after the wait. A cancellation, an interrupt or Celery's soft time limit ends the wait, and no
+    outcome is reported. `close` rejects the calls that are using their `wait`.
 
     Threads, monkey-patched greenlets, and the tasks of asyncio and Trio can wait. A task needs a guard of an `async def`,
-    `acquire_async` or the async httpx adapter: a synchronous call in an event loop does not wait, and that is logged once.
-    An async generator waits, or is rejected, when it is first read; with `policy_fallback` it is a synchronous call.
-    An inner guard that honours the outer permit does not wait. Before any other does, the guards of that service around it
-    give up their permits, but keep their slots of `max_concurrent` for it. The policy's time-out of an async guard keeps
-    running while a guard inside it waits.
+    `acquire_async` or an asynchronous adapter (httpx, aiohttp or `grpc.aio`): a synchronous call in an event loop does not
+    wait, and that is logged once. An async generator waits, or is rejected, when it is first read. With `policy_fallback`, it
+    is treated as a synchronous call.
+
+    An inner guard does not wait if the outer guard's permit covers its call (see `Service`). Before any other inner guard
+    waits, the enclosing guards of the same service release their permits, but keep their slots of `max_concurrent` for the
+    inner call. The policy's timeout of an async guard keeps running while a guard inside it waits.
 
     Failures are reported at once, and successes by a background thread. So a process that is killed or calls `os._exit`
     loses the successes of up to 100 ms, but no failures.
 
-    Create one client for the process. One that nothing refers to, not even a service or an open call, sends its reports and
-    disconnects.
+    Create one client for the process. Once nothing refers to a client, not even a service or a call in flight, it sends its
+    pending reports and disconnects.
 
-    A client survives a fork, with its listeners and caches. uWSGI's master starts no thread, so its calls each ask the agent.
-    So do those of a child that C code has forked without `PyOS_AfterFork_Child` after the library started a thread. A stream
-    in such a child holds its probe until it ends.
+    A client keeps working after a fork, with its listeners and caches. In two kinds of process, the library starts no
+    background thread, so each call asks the agent: uWSGI's master, and a child that C code has forked without
+    `PyOS_AfterFork_Child` after the library started a thread. In such a child, a stream that is a probe holds its permit until
+    it ends.
     """
 
     _raises_mistakes = False  # A test double raises the error of an adapter's `key`.
@@ -225,11 +234,13 @@ class Client:
     def service(self, path: str, *, wait: float | None = None, pool: int | None = None) -> Service:
         """Returns the service with this name, such as `payments` or `payments/10.0.0.5:8080`.
 
-        `wait` replaces the client's for the calls of this handle, and 0 turns it off. All handles of a name share their state.
+        `wait` overrides the client's `wait` for the calls made through the returned handle, and 0 turns waiting off. All
+        handles with the same name share their state.
 
         `pool` states the size of the service's own pool in this process, such as ten database connections. From then on, all
-        names with the same first segment share it, and a slow one cannot take the last connections. Its further calls wait, and
-        are rejected with the code `pool_full` only while another name answers. `workers` still applies.
+        names with the same first segment share that pool, and a slow name cannot take its last connections. Further calls to
+        the slow name wait for a connection. They are rejected with the code `pool_full` only while another name in the pool is
+        answering. The client's `workers` still applies.
         """
         if pool is not None:
             forks.check()
@@ -247,7 +258,7 @@ class Client:
     def serves(self, name: str) -> None:
         """Tells the agent another name that callers use for this process, so that it can find where an outage began.
 
-        It never blocks, and is cheap enough for every request. Only the first 64 valid names count.
+        This method never blocks, and is cheap enough to call for every request. Only the first 64 valid names are reported.
         """
         names = self._served_names
         if name in names:
@@ -273,10 +284,10 @@ class Client:
     def listen(self, listener: Listener) -> Callable[[], None]:
         """Adds a listener for the services that this process uses, and returns the function that removes it.
 
-        It gets a `CallRejected` in the caller's thread and context, and a `StateChanged` in a background thread.
+        The listener receives a `CallRejected` in the caller's thread and context, and a `StateChanged` in a background thread.
         That thread polls at most every 50 ms, so it can miss a brief state. In asyncio, pass its events on with
-        `loop.call_soon_threadsafe`. The first state that is learned is no change. A listener may call the library, and its
-        exceptions affect no call. A forked child follows a service from its first call.
+        `loop.call_soon_threadsafe`. Learning a service's initial state causes no event. A listener may call the library, and
+        its exceptions affect no call. In a forked child, a service's events begin with the child's first call to it.
         """
         forks.check()
         remove = self._events.listen(listener)
@@ -287,7 +298,7 @@ class Client:
         return remove
 
     def flush(self, timeout: float = 1.0) -> bool:
-        """Waits until the agent has counted all reported calls, so that they decide the next one.
+        """Waits until the agent has counted all reported calls, so that its next decision reflects them.
 
         Returns False if that takes longer than `timeout` seconds, or the agent is unavailable.
         """
@@ -301,9 +312,10 @@ class Client:
         return not self._backlog if session is None else session.flush(timeout)
 
     def close(self) -> None:
-        """Rejects the calls that use their `wait`, sends pending reports and disconnects.
+        """Rejects the calls that are using their `wait`, sends pending reports and disconnects.
 
-        Calls without a `wait` continue, even if they have no worker yet. They and later calls reconnect.
+        Calls without a `wait` continue, even if they are still waiting for a worker. The client reconnects for those calls,
+        and for later ones.
         """
         forks.check()
         self._queues.end_waits()
@@ -385,12 +397,12 @@ class Client:
         return grant
 
     def resume(self, service: Service) -> Tally | None:
-        """Returns an idle service to its slot on the page, if it has one."""
+        """Lets the page decide the calls of an idle service again. Returns None if the service has no slot on the page."""
         session = self._session
         return None if session is None else session.resume(service)
 
     def ask_why(self, service: Service, tally: Tally, take: Callable[[Answer], None]) -> None:
-        """Asks the agent why it refuses a service, waiting at most for the deadline."""
+        """Asks the agent why it rejects a service's calls, waiting at most for the deadline."""
         with suppress(*TROUBLE):
             tally.session.ask_why(service.path, self._deadline, take)
 
@@ -604,7 +616,7 @@ class Client:
         return self._deadline + (GRACE if is_awaited and (session.has_served or not self._is_silent) else 0)
 
     def _wait(self, service: Service, session: Session, *, is_attempt: bool) -> float:
-        """Returns for how long the agent may be silent. A call that it cannot refuse waits only for the deadline."""
+        """Returns for how long the agent may be silent. A call that it cannot reject waits only for the deadline."""
         slot = self._slots.get(service.path)
         word = slot and slot.live_word()
         if not word and session.may_refuse():
@@ -614,7 +626,7 @@ class Client:
         return self._patience(session, is_attempt or service.has_shared_pool or not is_only_tracked)
 
     def _without_answer(self, service: Service, trouble: Exception, *, counts_rejection: bool) -> Permit:
-        """Refuses the call if the agent is only slow and its page allows none without a permit. Otherwise it goes ahead."""
+        """Rejects the call if the agent is only slow and its page requires a permit. Otherwise the call goes ahead."""
         slot = self._slots.get(service.path) if isinstance(trouble, TimeoutError) else None
         word = slot and slot.live_word()
         if slot and word and (purpose_of(slot.words, word) not in (None, TRACKING) or not word & SHARE):
@@ -626,7 +638,7 @@ class Client:
         if self._local and isinstance(trouble, OSError) and not word:
             return self._decide_locally(self._local, service, trouble, counts_rejection=counts_rejection)
         self._go_unguarded(service, trouble)
-        # An agent that rejects the request would reject the report too.
+        # An agent that refuses the request would refuse the report too.
         tell = functools.partial(self._report_later, service.path) if isinstance(trouble, OSError) else None
         return Permit(tell, monotonic_ns(), call_timeout=service.call_timeout, target=service, guarded=False)
 

@@ -1,7 +1,8 @@
 """Tells listeners about rejections and changes of state.
 
-While there is a listener, a thread polls the page, because the agent's own events do not give the state of a whole path.
-Calls add the states that they meet, which may last less than an interval.
+While there is a listener, a thread polls the agent's page of shared memory, because the agent's own events do not give the
+combined state of a name and its parents. Each call also records the state that it finds, because a state may last less than
+the polling interval.
 """
 
 from __future__ import annotations
@@ -127,7 +128,7 @@ class Events:
             self._deliver_changes()
 
     def rejected(self, path: str, error: Rejected) -> None:
-        """Delivers a rejection in the caller's thread. A listener's own calls cause no event, which could never end."""
+        """Delivers a rejection in the caller's thread. A listener's own calls cause no event, to prevent endless recursion."""
         if self.listeners and not _is_listening.get():
             self.compare(path)
             contextvars.copy_context().run(self._deliver, CallRejected(path, error))

@@ -28,11 +28,15 @@ Function = Callable[..., Any]
 
 @dataclass(frozen=True)
 class Answer(Generic[T]):
-    """The result of a call with the policy's fallback."""
+    """The result of a function that is decorated with `Service.policy_fallback`.
+
+    `source` says where `value` comes from: the call itself (`fresh`), an earlier call with the same key (`cached`), the
+    policy's `default_value` (`default`), or the caller's fallback function (`fallback`).
+    """
 
     value: T
     source: Literal["fresh", "cached", "default", "fallback"]
-    age: float = 0.0  # Of a cached value, in seconds.
+    age: float = 0.0  # The age of a cached value in seconds, and otherwise 0.
 
 
 class Rule:
@@ -221,7 +225,8 @@ def _is_drill(error: Exception | None) -> bool:
     return rejection is not None and rejection.is_drill
 
 
-fallbacks_run = ContextVar("breakerd_fallbacks_run", default=0)  # A retry must not take their answers for successes.
+# Counts the fallback functions that have run, so that a retry does not mistake a fallback's result for a success.
+fallbacks_run = ContextVar("breakerd_fallbacks_run", default=0)
 
 FOLLOWED = ("off", "cached_response", "default_value")
 ENTRIES_DEFAULT, BYTES_DEFAULT = 1_000, 16 << 20  # As in all libraries.

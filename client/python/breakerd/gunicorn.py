@@ -1,11 +1,12 @@
 """Server hooks that tell the library how many workers gunicorn has. Import them in `gunicorn.conf.py`.
 
-The import is enough if that file has its own `post_fork`. To follow `TTIN` and `TTOU`, its own `nworkers_changed` must
-call this one.
+If that file defines its own `post_fork`, importing this module is enough. If it defines its own `nworkers_changed`, that hook
+must call this module's, so that the library follows the signals `TTIN` and `TTOU`.
 
-The master keeps the version that it started with, also when a reload runs its configuration again. If another version has
-been installed since, a new worker forgets the inherited one before any hook runs. It keeps all of that one instead if the
-program uses the library in the master, as with `--preload`, because the objects of two versions cannot be mixed.
+The master keeps the version of the library that it started with, even when a reload runs its configuration again. If another
+version has been installed since, a new worker unloads the inherited version before any hook runs. However, if the program uses
+the library in the master, as with `--preload`, the worker keeps the whole inherited version, because objects of two versions
+cannot be mixed.
 
 **Invariant:** a master and its workers can be of any two versions, so they share only this contract, which never changes:
 
@@ -31,12 +32,12 @@ __all__ = ["nworkers_changed", "post_fork"]
 
 
 def post_fork(server: Any, worker: Any) -> None:
-    """Describes the pool to a new worker, unless that is an event loop."""
+    """Tells the library in a new worker the size of gunicorn's pool. It applies only to sync and threaded workers."""
     _describe(worker, server.pid, _counter(server.num_workers))
 
 
 def nworkers_changed(_server: object, new_value: int, _old_value: int | None) -> None:
-    """Passes the number of workers to those that already run, as after `TTIN` or `TTOU`."""
+    """Passes the new number of workers to the workers that are already running, as after `TTIN` or `TTOU`."""
     _processes[0] = new_value
 
 

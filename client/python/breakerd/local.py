@@ -18,7 +18,10 @@ from .rejected import Rejected
 
 @dataclass(frozen=True)
 class LocalBreaker:
-    """Opens after `failures` failures or timeouts in a row, and allows a probe after `wait` seconds."""
+    """The settings of the in-process breaker, which decides calls while no agent answers.
+
+    A service's breaker opens after `failures` failures or timeouts in a row, and allows a probe after `wait` seconds.
+    """
 
     failures: int = 5
     wait: float = 5.0
@@ -35,7 +38,7 @@ class LocalBreakers:
         self.is_deciding = False
         self._settings = settings
         self._breakers: OrderedDict[str, _Breaker] = OrderedDict()
-        self._were_open: set[str] = set()  # By the last state from an agent.
+        self._were_open: set[str] = set()  # The services that the agent last reported as open or half-open.
         # Reentrant, because a dropped permit's finalizer can run while it is held.
         self._lock = threading.RLock()
 
@@ -67,7 +70,7 @@ class LocalBreakers:
         return "half_open" if path in self._were_open else "closed"
 
     def note_agent_state(self, path: str, state: str) -> None:
-        """Takes the agent's state. After an open or half-open one, a local breaker starts half-open."""
+        """Records the agent's state. If the last one was open or half-open, the local breaker starts half-open."""
         if state not in ("open", "half_open"):
             self._were_open.discard(path)
         elif path not in self._were_open:

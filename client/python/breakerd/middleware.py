@@ -10,7 +10,10 @@ from .pool.progress import Binding, RequestScope, current_request, request_scope
 
 
 class WSGIMiddleware:
-    """Runs each request as in `breakerd.request()`, including its streamed body. A file wrapper is read outside the scope."""
+    """Runs each request in its own scope, as `breakerd.request()` does.
+
+    The scope includes a streamed response body, except that a `wsgi.file_wrapper` is read outside it.
+    """
 
     def __init__(self, app: Callable[..., Iterable[bytes]]) -> None:
         self.app = app
@@ -32,7 +35,10 @@ class WSGIMiddleware:
 
 
 class ASGIMiddleware:
-    """Runs each HTTP request as in `breakerd.request()`. WebSockets, the lifespan and background tasks have no scope."""
+    """Runs each HTTP request in its own scope, as `breakerd.request()` does.
+
+    WebSockets, lifespan events and background tasks have no scope.
+    """
 
     def __init__(self, app: Callable[..., Awaitable[None]]) -> None:
         self.app = app

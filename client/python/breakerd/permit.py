@@ -86,11 +86,11 @@ class Observer(Protocol):
 class Permit:
     """Allows one call and reports its outcome. Only the first report counts.
 
-    As a context manager it reports automatically. A normal exit is a success, and an exception is a failure with its
-    name as the kind. A timeout counts as such, and an exception with an HTTP or gRPC status is
-    classified by that status. If the task is cancelled or an outer time limit expires, the agent counts a time-out only
-    if the call ran far beyond the baseline. `Rejected` from another service is not counted. A permit dropped without a
-    report is released.
+    As a context manager, the permit reports the outcome automatically. A normal exit is a success, and an exception is a
+    failure whose kind is the exception's name. A timeout error counts as a timeout, and an exception with an HTTP or gRPC
+    status is classified by that status. If the task is cancelled or an outer time limit expires, the agent counts a timeout
+    only if the call ran far longer than the service's baseline latency. `Rejected` from another service is not counted. A
+    permit that is garbage-collected without a report is released.
 
     Inside the `with` block, a guard of the same service, a parent or an endpoint shares this permit.
     """
@@ -155,7 +155,7 @@ class Permit:
 
     @property
     def guarded(self) -> bool:
-        """Whether the agent made the decision."""
+        """Whether the agent allowed the call. False if the call was allowed without a decision of the agent."""
         return self._guarded
 
     @property
@@ -165,11 +165,11 @@ class Permit:
 
     @property
     def call_timeout(self) -> float | None:
-        """The policy's time-out for the call in seconds, if it sets one."""
+        """The policy's timeout for the call in seconds, or None if the policy sets none."""
         return self._call_timeout
 
     def success(self) -> None:
-        """The call succeeded."""
+        """Reports that the call succeeded."""
         self._end(SUCCESS)
 
     def failure(self, kind: str | int | BaseException, own_fault: bool = False) -> None:
@@ -189,20 +189,20 @@ class Permit:
         self._end(FAILURE, word, HOST if own_fault else SERVICE)
 
     def timeout(self) -> None:
-        """The call took too long."""
+        """Reports that the call timed out."""
         self._end(TIMEOUT)
 
     def throttled(self, retry_after: float | None = None) -> None:
-        """The service throttled the call. `retry_after` is the wait in seconds that it asked for."""
+        """Reports that the service throttled the call. `retry_after` is the wait in seconds that the service asked for."""
         self._end(THROTTLED, classes=wait_of(retry_after))
 
     def ignored(self) -> None:
-        """The outcome says nothing about the service's health."""
+        """Reports an outcome that says nothing about the service's health, so it counts neither as a success nor a failure."""
         self._is_excused = self._moment is not None
         self._end(IGNORED)
 
     def cancel(self) -> None:
-        """The call did not happen."""
+        """Reports that the call was not made, and releases the permit."""
         self._is_excused = self._moment is not None
         self._end(CANCELLED)
 
@@ -512,7 +512,7 @@ class Scope:
         self.is_guard = is_guard  # False for a permit that is held without `with`.
         self.outer: Permit | None = None
         self.shared: Shared | None = None  # Set once an inner guard has appeared.
-        self.holder: Scope | None = None  # That of a held permit whose call this one reports.
+        self.holder: Scope | None = None  # The scope of a permit held without `with`, whose call this one reports.
         self.inner_outcome: int | None = None  # What a guard inside this held permit has reported.
 
     def ended(self, outcome: int, service: Target | None) -> None:

@@ -4,9 +4,13 @@ from __future__ import annotations
 
 
 class Rejected(Exception):
-    """The call was rejected."""
+    """Raised when a breaker or a limit rejects a call. The call was not sent.
 
-    _is_by_close = False  # Whether `Client.close` has ended its wait.
+    `code` identifies the reason, such as `failure_rate` for an open breaker, or `max_concurrent` or `rate_limited` for a
+    limit. `agent/docs/troubleshooting.md` lists all codes.
+    """
+
+    _is_by_close = False  # Whether `Client.close` has ended the call's wait.
     _would_wait = False  # Whether it refuses only an attempt, where an ordinary call would wait for a worker.
 
     def __init__(
@@ -17,9 +21,9 @@ class Rejected(Exception):
         self.args = (service, state, reason, evidence, retry_after)
         self.service = service  # The service whose breaker rejected the call: the one called, or an ancestor.
         self.state = state  # One of STATES.
-        self.reason = reason  # Human-readable.
+        self.reason = reason  # A human-readable explanation.
         self.evidence = evidence  # One of EVIDENCE: the calls or the override behind the decision.
-        self.retry_after = retry_after  # Seconds from now; None if unknown.
+        self.retry_after = retry_after  # The seconds until a permit is next possible, or None if that is unknown.
         self.code = code  # Identifies the reason, such as `failure_rate` or `local_breaker`. The library always sets it.
         self.is_drill = False  # Whether a drill rejected the call, to test how this program reacts.
 

@@ -15,20 +15,24 @@ F = TypeVar("F", bound=Callable[..., Any])
 
 
 def request() -> RequestBlock:
-    """Marks one request: with `with` or `async with`, or as the decorator of a function or an async function.
+    """Opens a request scope, which marks the calls that belong to one incoming request.
 
-    Once a service has answered the request, half-open, a ramp and an overload allow its next 50 calls to that service
-    within 30 seconds. A trip or a failed probe since the latest answer ends that. All other limits still apply.
+    Use it in a `with` or `async with` block, or as the decorator of a function or an async function.
 
-    Its parallel calls hold one of the client's `workers` together.
+    Once a service has answered a call of the request, the request's next 50 calls to that service within 30 seconds are
+    allowed, even if the breaker is half-open or ramping, or the service is overloaded. A trip or a failed probe after the
+    latest answer ends this exemption. All other limits, such as `max_concurrent` and `rate_limit`, still apply.
 
-    A request inside another one joins it. Tasks and threads belong to it if they have its `contextvars`, until it ends.
+    The request's parallel calls count as one of the client's `workers`.
+
+    A scope that is opened inside another one joins the outer scope. Tasks and threads that inherit the scope's `contextvars`
+    belong to the request until it ends.
     """
     return RequestBlock()
 
 
 class RequestBlock:
-    """The result of `request`."""
+    """The context manager and decorator that `request` returns."""
 
     _cleanup: ExitStack | None = None
 

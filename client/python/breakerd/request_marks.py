@@ -15,7 +15,8 @@ from .pool.progress import Binding
 def repeatable(is_repeatable: bool = True, /) -> Iterator[None]:
     """Marks the HTTP requests in a `with` block as repeatable whatever their method, or with False as not repeatable.
 
-    Only an adapter with the option `repeatable` reads the mark. It never repeats an upgrade, or a streamed body.
+    Only an adapter with the option `repeatable` reads the mark. It never repeats a protocol upgrade, or a request with a
+    streamed body.
     """
     if not isinstance(is_repeatable, bool):
         raise TypeError(f"expected True or False, not {is_repeatable!r}")

@@ -1,4 +1,4 @@
-"""A predicate and a wait for a retry library. They take tenacity's state, but do not import it."""
+"""A retry predicate and a wait function for tenacity. They take its retry state, but this module does not import it."""
 
 from __future__ import annotations
 
@@ -44,7 +44,7 @@ class _Retry(NamedTuple):
     fallbacks_run: int
 
     def score(self, ending: _Ending) -> None:
-        """Records whether it has helped. A rejection or an ignored answer says neither."""
+        """Records whether the retry has succeeded. A rejection or an ignored answer is not recorded."""
         has_succeeded = ending.outcome == SUCCESS and fallbacks_run.get() == self.fallbacks_run
         has_failed = ending.outcome in FAILURES and ending.asked_wait is not None
         if self.follows_quick_failure and (has_succeeded or has_failed):
@@ -69,7 +69,7 @@ class Retries:
             raise ValueError("attempts must be at least 1, no time negative, and max_wait finite")
 
     def retry(self, state: Any) -> bool:
-        """Returns whether to make another attempt, and takes it from the budget. Pass this as tenacity's `retry`."""
+        """Returns whether to make another attempt, and if so charges the retry budget. Pass this as tenacity's `retry`."""
         path, earned_at = last_earning.get()
         if state.attempt_number == 1 and not (path == self._path and earned_at >= getattr(state, "start_time", monotonic())):
             self._client._earn_retry(self._path)
@@ -108,7 +108,10 @@ class Retries:
 
 
 class Budgets:
-    """For each service, ten retries and a tenth of its calls. The caller holds a lock."""
+    """The general retry budget of each service. It holds ten retries, and earns one for every ten calls.
+
+    The caller must hold a lock.
+    """
 
     def __init__(self) -> None:
         self._spent: dict[str, int] = {}  # In tenths of a retry. A full budget has no entry.

@@ -94,30 +94,33 @@ class PolicyDecorator(Protocol):
 
 
 class Service:
-    """The calls to one service. Made by `Client.service`.
+    """Guards the calls to one service. Get an instance from `Client.service`.
 
-    An exception is classified with its causes: by `raise … from`, by a `raise` in an `except` block, and inside the errors
-    of retry libraries. In an exception group, a failure outweighs the other members. A policy's `exceptions` and `ignore`
-    match the classes and base classes of all of these. An unknown exception's kind is its name, such as `key_error`.
-    An invalid request is not counted. A value that cannot be encoded as text or JSON, or is out of range, is ignored.
-    A request that httpx drops at a graceful HTTP/2 `GOAWAY` is abandoned, but it is retried and runs the fallback.
+    An exception is classified together with its causes: those chained by `raise … from` or by a `raise` in an `except` block,
+    and those wrapped in the errors of retry libraries. In an exception group, a failure outweighs the other members. A
+    policy's `exceptions` and `ignore` match the classes and base classes of all of these. An unknown exception's kind is its
+    name, such as `key_error`. An invalid request is not counted. A value that cannot be encoded as text or JSON, or is out of
+    range, is ignored. A request that httpx drops at a graceful HTTP/2 `GOAWAY` is abandoned, but it is retried and runs the
+    fallback.
 
-    The exceptions with which a task of Celery, Dramatiq, RQ, arq or Huey retries, skips or ends itself are not counted,
-    run no fallback and are not retried. If one is raised while an error of the service is handled, or is given a caught
-    exception as in `self.retry(exc=error)`, that error counts. A guard cannot see a status that the task only reads, so
-    call `raise_for_status()` or use an adapter. The redirects and aborts of Werkzeug, Starlette and aiohttp count by their
-    status. Django's `Http404`, `PermissionDenied` and `BadRequest` are ignored.
+    The exceptions with which a task of Celery, Dramatiq, RQ, arq or Huey retries, skips or ends itself are not counted, run no
+    fallback and are not retried. If such an exception is raised while an error of the service is handled, or is given a caught
+    exception as in `self.retry(exc=error)`, that error counts. A guard cannot see a status that the task only reads, so call
+    `raise_for_status()` or use an adapter. The redirects and aborts of Werkzeug, Starlette and aiohttp count by their status.
+    Django's `Http404`, `PermissionDenied` and `BadRequest` are ignored.
 
     The errors of psycopg 2 and 3, asyncpg, pg8000, PyMySQL, MySQL Connector, `sqlite3`, PyMongo and redis-py are recognized,
     also inside those of SQLAlchemy, Django and peewee. Other DB-API drivers are classified by their standard classes.
     A query on a closed database connection is a failure, because drivers report it like a lost connection.
 
-    An inner guard of the same service or a parent honours the outer permit: it does not wait, and only an operator can reject
-    it. That does not hold beside another inner guard, or after ten calls in a row that it has let through were not served.
+    Inside a guard, the outer permit also covers an inner guard of the same service or of a parent: the inner call does not
+    wait, and is rejected only if an operator has forced the breaker open. This exemption does not apply while another inner
+    guard runs in parallel. It ends once ten inner calls in a row that needed it have failed or been abandoned.
 
-    Nested guards find each other through `contextvars`, which reach tasks and `asyncio.to_thread`, but not a thread pool
-    or a new greenlet. There, a failure still counts once and is logged, but a success counts twice and the call takes two
-    slots of `max_concurrent`. An endpoint's guard around its parent's then also counts failures twice for the parent.
+    Nested guards find each other through `contextvars`, which reach tasks and `asyncio.to_thread`, but not a thread pool or a
+    new greenlet. Without that context, a failure still counts once and a warning is logged, but a success counts twice and the
+    call takes two slots of `max_concurrent`. An endpoint's guard around a guard of its parent then also counts failures twice
+    for the parent.
     """
 
     def __init__(self, client: AgentClient, path: str) -> None:
@@ -131,7 +134,7 @@ class Service:
         self.call_timeout: float | None = None
         # The connection on which the service's slot was last requested.
         self.asked_on: Connection | None = None
-        # The page's last refusing decision, and the agent's reason for it.
+        # The page's last decision to reject calls, and the agent's reason for it.
         self._reason: tuple[int, Answer | None] = (0, None)
         # When to request that reason again, because a ramp's share or the phase of a recovery may have changed.
         self._reason_due = 0
@@ -150,7 +153,7 @@ class Service:
 
     @property
     def streams_hang(self) -> bool:
-        """Whether a caller has waited in vain for a stream. The client stores that, because an idle service is dropped."""
+        """Whether a caller has recently given up on a silent stream. The client stores it, as an idle service is dropped."""
         return monotonic_ns() < self._client._hanging_streams.get(self.path, 0)
 
     @streams_hang.setter
@@ -165,7 +168,7 @@ class Service:
 
     @property
     def prompt_streams(self) -> dict[tuple[str, object], int]:
-        """By service and gRPC method, how many known streams in a row have responded promptly."""
+        """The number of consecutive known streams that have responded promptly, for each service and gRPC method."""
         return self._client._prompt_streams
 
     @property
@@ -175,16 +178,16 @@ class Service:
 
     @property
     def histories(self) -> Histories:
-        """What the client knows about the pace of streams."""
+        """The client's record of the usual timing of streams, from which it detects stalls."""
         return self._client._histories
 
     def acquire(self) -> Permit:
         """Returns a permit for one call, or raises `Rejected`. If the agent does not answer, the call is allowed.
 
-        Use the permit in a `with` block, where every exception counts. A permit that is held without `with` also covers
-        the guards that run before it reports, but they take their own slots of `max_concurrent`. The library notices such
-        nesting only on a service's first call or at a nested failure; until then, a success counts twice. A second
-        `acquire` without `with` is a separate call.
+        Use the permit in a `with` block, which reports any exception as the call's outcome. A permit that is held without
+        `with` is also shared by the guards that run before its outcome is reported, but those guards take their own slots of
+        `max_concurrent`. The library detects such nesting only on a service's first call, or when a nested call fails. Until
+        then, a success counts twice. A second `acquire` without `with` is a separate call.
         """
         return self._acquire_fast() or self._acquire_to_hold()
 
@@ -299,23 +302,25 @@ class Service:
     ) -> Any:
         """Decorates a function or an async function: each call of it is a call to the service.
 
-        The call ends when its answer has been read or has failed, even if the function returns earlier with a generator,
-        context manager, future or other awaitable. An HTTP response is classified by its status. A response is an object with
-        `raise_for_status`, `getcode` or `getheader`, or with `headers` and no `id`. A deprecated guess adds classes whose
-        names end in `Response`, `Resp`, `Reply`, `Result` or `Answer`. Leaving an iteration early is no failure. A returned
-        context manager is timed until it is entered, and an exception in its body counts only if it is a status, a timeout, a
-        network error, or comes from the entered object or its library.
+        The call ends when its result has been read or has failed, even if the function returns earlier with a generator,
+        context manager, future or other awaitable. Leaving an iteration early is not a failure. A returned context manager is
+        timed until it is entered. An exception in its body counts only if it is an error status, a timeout or a network error,
+        or comes from the entered object or that object's library.
 
-        A rejected call runs `fallback` with the same arguments, or raises `Rejected`. An awaited call is cancelled at
-        the policy's time-out. A synchronous call cannot be interrupted, so its late answer is reported as a time-out.
-        With `on_failure`, the fallback also answers a call that has failed by the time the function returns.
-        A function that returns a coroutine must then be `async def`.
+        An HTTP response is classified by its status. An object is recognized as a response if it has `raise_for_status`,
+        `getcode` or `getheader`, or has `headers` and no `id`. A deprecated heuristic also recognizes classes whose names end
+        in `Response`, `Resp`, `Reply`, `Result` or `Answer`.
+
+        A rejected call runs `fallback` with the same arguments, or raises `Rejected`. An awaited call is cancelled at the
+        policy's timeout. A synchronous call cannot be interrupted, so a late result is reported as a timeout. With
+        `on_failure`, the fallback also answers a call that has failed by the time the function returns. A function that
+        returns a coroutine must then be `async def`.
 
         `classify` gets what the function has returned or raised. It returns `success`, `failure`, `timeout`, `throttled`,
-        `ignored` or `cancelled`, a pair such as `("failure", "sold_out")` to name the kind, or None for the default.
-        If it raises or returns anything else, the default applies, and that is logged once a minute. It does not see
-        rejections, cancellations, a generator's items, or gRPC's futures and streams. It cannot withdraw a failure that
-        an adapter inside the call has reported. Fallbacks and retries follow its result.
+        `ignored` or `cancelled`, a pair such as `("failure", "sold_out")` to name the kind, or None for the default. If it
+        raises or returns anything else, the default applies, and that is logged once a minute. It does not see rejections,
+        cancellations, a generator's items, or gRPC's futures and streams. It cannot withdraw a failure that an adapter inside
+        the call has reported. Fallbacks and retries act on the outcome that `classify` returns.
 
         A guard inside the function, for the same service, a parent or an endpoint, shares this call's permit.
         """
@@ -345,19 +350,22 @@ class Service:
     ) -> T:
         """Guards one call of the function, and passes it one of the instances. Await the result of an async function.
 
-        Instances get fewer calls if they are sick, or have more of this process's calls in flight. One that rejects is
-        skipped. After a failure, the next choice prefers another instance. The list may change with each call, and an empty
-        one raises `ValueError`. The agent does not get a URL's scheme, credentials or query.
+        An instance gets fewer calls if it is sick, or has more of this process's calls in flight. An instance whose breaker
+        rejects the call is skipped. After a failure, the next choice prefers another instance. The list may change with each
+        call, and an empty list raises `ValueError`. If an instance is a URL, its scheme, credentials and query are not sent to
+        the agent.
 
-        Without an agent's weights, five failures in a row leave an instance only one trial call every 5 seconds.
+        While no agent provides weights, an instance that has failed five times in a row gets only one trial call every 5
+        seconds.
 
         The options are those of `guard`, but `fallback` gets no arguments. For the policy's fallback, call this inside a
         function with `policy_fallback`. `wait` and `on_failure` need an `async def`, not a lambda that returns a coroutine.
 
         With `repeatable`, the function may run once more with another instance, while the breaker is closed and the retry
-        budgets allow it. A synchronous function does after a failure other than a timeout. A coroutine also does after a
-        timeout or as soon as it is late, so each attempt runs in its own task, and the loser is cancelled. Unless the second
-        attempt succeeds, the caller gets the first one's result. The other result is closed.
+        budgets allow it. A synchronous function is repeated after a failure other than a timeout. A coroutine is also repeated
+        after a timeout, or as soon as it takes unusually long. Each of its attempts therefore runs in its own task, and the
+        attempt that loses the race is cancelled. Unless the second attempt succeeds, the caller gets the first attempt's
+        result. The unused result is closed.
         """
         run = self._client._choice(self, instances, is_ordered=False, is_repeatable=repeatable)
         answer: T = run(function, fallback, on_failure, classify)
@@ -373,7 +381,10 @@ class Service:
         classify: Classify | None = None,
         repeatable: bool = False,
     ) -> T:
-        """Like `choose`, for a primary with backups. It takes the first instance that neither rejects nor clearly fails."""
+        """Like `choose`, for a primary with backups.
+
+        It chooses the first instance in the list that does not reject the call and is not clearly failing.
+        """
         run = self._client._choice(self, instances, is_ordered=True, is_repeatable=repeatable)
         answer: T = run(function, fallback, on_failure, classify)
         return answer
@@ -388,23 +399,25 @@ class Service:
     ) -> PolicyDecorator:
         """Like `guard`, but the policy's `fallback` answers rejected and failed calls. The function then returns an `Answer`.
 
-        `key` gets the call's arguments, including a method's `self`, and must return all that the result depends on.
-        Each decorated function has its own keys, unless functions of the service give the same name as `cache`.
-        If the policy has no answer, `fallback` runs, or else the call ends as it would have.
+        `key` gets the call's arguments, including a method's `self`, and must return a key that includes everything that the
+        result depends on. Each decorated function has its own cached results, but functions of the same service share them if
+        they pass the same name as `cache`. If the policy has no answer, `fallback` runs. Without `fallback`, the caller gets
+        the original result or exception.
 
-        Without `cache`, a decoration reads another's result only if that one is gone after a single call, which is logged once.
-        Their code, bound instance, defaults and captured values must match, and so must the code of `key` and `classify`. Up to
-        about 500 values of plain data match by content, and other objects by identity. So the key must cover global state,
-        such as the tenant in a context variable, and the attributes of such objects.
+        A function may be decorated anew for each call. Without `cache`, it can then read the result of an earlier decoration,
+        but only if that one was garbage-collected after a single call. This is logged once. The two functions must have the
+        same code, bound instance, defaults and captured values, and the same code for `key` and `classify`. Up to about 500
+        values of plain data are compared by content, and other objects by identity. So the key must cover global state, such
+        as the tenant in a context variable, and the attributes of objects that are compared by identity.
 
         The keys `7` and `"7"` differ. A function that returns a coroutine must be `async def`. Results are pickled, so each
         caller gets a copy. Iterators, streamed bodies and results that cannot be pickled are not cached. Nor is a result
-        whose last inner guard or adapter did not succeed, or that had a failure among concurrent inner calls. If that failure
-        shared this call's permit, the fallback answers.
+        cached if the last guard or adapter inside the function did not succeed, or if one of several concurrent inner calls
+        failed. If the failed inner call shared this call's permit, the fallback answers.
 
-        An ignored answer other than 408 evicts the key's result, and so does an exception that `classify` calls a success.
-        An ignored answer to an inner guard evicts too, unless the call goes on to succeed. An error that only the policy's
-        `ignore` excludes evicts nothing.
+        An answer that counts as ignored, such as a 403 or 404 but not a 408, evicts the key's cached result. So does an
+        exception that `classify` declares a success. An ignored answer to an inner guard also evicts the result, unless the
+        outer call then succeeds. An error that is ignored only because the policy lists it under `ignore` evicts nothing.
         """
         if not callable(key):
             raise TypeError(f"the key must be a function of the call's arguments, not {key!r}")
@@ -425,12 +438,13 @@ class Service:
 
         Retry only calls that may be repeated: reads, or writes with an idempotency key.
 
-        `attempts` includes the first. The wait starts at `backoff` seconds and doubles. No retry waits for longer than
-        `max_wait`, or starts later than `deadline` after the first attempt. If the guard's `classify` decides returned
-        values, pass it here too.
+        `attempts` includes the first attempt. The wait starts at `backoff` seconds and doubles. No retry waits for longer than
+        `max_wait`, or starts later than `deadline` after the first attempt. If the guard has a `classify` function that
+        classifies returned values, pass that function here too.
 
-        Beyond the budget, each success earns a retry while the retries of quick failures succeed and the breaker is closed.
-        So `retry` must also see the attempts that succeed: put it first if you combine it with other conditions.
+        Retries are limited by a general budget. In addition, each successful call earns a retry, as long as the retries of
+        quick failures succeed and the breaker is closed. The `retry` predicate must therefore also see the attempts that
+        succeed: put it first if you combine it with other conditions.
 
         tenacity needs no `stop`. The caller gets the last response or exception unchanged.
 
@@ -441,7 +455,10 @@ class Service:
         return Retries(self._client, self.path, self._allow_retry, attempts, backoff, max_wait, deadline, classify)
 
     def state(self) -> str:
-        """Returns one of `STATES` without making a call, or `unknown` if neither an agent nor a local breaker decides."""
+        """Returns the breaker's state, which is one of `STATES`, without making a call.
+
+        The state is `unknown` if neither an agent nor an in-process breaker decides the service's calls.
+        """
         self._client._refresh_state(self.path, is_awaited=True)
         self._client._events.follow(self.path)
         return self._client._known_state(self.path)[0]
@@ -490,7 +507,7 @@ class Service:
             self.placed, self._turn, self.asked_on = None, NO_TURN, None
 
     def leave_fast_path(self) -> None:
-        """Has the next call decided anew."""
+        """Discards the cached decision, so that the next call takes the slow path."""
         self._turn = NO_TURN
 
     def report_without_permit(self, call: Call) -> None:
@@ -498,7 +515,10 @@ class Service:
         self._client._report_without_permit(self.path, call)
 
     def count_in_flight(self, permit: Permit) -> object:
-        """Shows the agent a deferred stream that has resumed, for as long as the result is kept. This needs the pools' lock."""
+        """Counts a stream as in flight again, after it has resumed with its outcome still unreported.
+
+        The agent sees the call for as long as the returned object is kept. The caller must hold the pools' lock.
+        """
         if worker := permit._worker:
             if worker.account.pool.size.group and not permit._is_tracked:
                 self._client._accounts.local_calls.add(worker)
@@ -523,9 +543,9 @@ class Service:
         self._forget_pool()
 
     def _forget_pool(self) -> None:
-        self._account: Account | None = None  # That of the last call on the slow path.
+        self._account: Account | None = None  # The pool account of the last call on the slow path.
         self._idle: deque[Worker] = deque()  # The workers that the fast path may take.
-        self._counts_scopes = False  # Whether their pool does.
+        self._counts_scopes = False  # Whether the pool of those workers counts request scopes.
         self._mixed_until = 0
         self.has_shared_pool = False
 
@@ -663,7 +683,7 @@ class Service:
         return await awaited(coroutine, permit)
 
     def permit_ended(self) -> None:
-        """Notes the end of a call that had a permit. After a probe, the next call asks the agent, and so sees its effect."""
+        """Notes the end of a call with a permit. After a probe, the next call asks the agent, to see the probe's effect."""
         tally = self.placed
         if tally is not None and purpose_of(tally.words, tally.words[tally.index]) == PROBE:
             self._has_ended_probe = True
@@ -811,7 +831,7 @@ class Service:
         return Admission(self._client, self, lambda _: self._ask(pick)).wait()
 
     def _honour(self, obtain: nesting.Obtain | None) -> Permit:
-        """Gets the permit of an inner guard. If a call with a wait cannot be honoured, `obtain` decides."""
+        """Gets an inner guard's permit, which the outer permit covers. If it does not, `obtain` decides a call with a wait."""
         try:
             return self._client._honour(self)
         except SlotLentError:
@@ -831,7 +851,7 @@ class Service:
         return None if tally is None else tally.slot.live_word()
 
     def _is_open(self) -> bool:
-        """Returns whether the page refuses all calls for a reason other than the probe budget."""
+        """Returns whether the page rejects all calls for a reason other than the probe budget."""
         word = self._word()
         return word is not None and not word & SHARE and STATES[word >> STATE_AT & 7] in ("open", "forced_open")
 

@@ -27,7 +27,7 @@ from .wait.waiting import checked_wait
 
 
 class Outcome(NamedTuple):
-    """The report of a call."""
+    """The reported outcome of a call."""
 
     result: str  # One of RESULTS.
     kind: str | None  # Names an error, such as `connect` or `http_503`.
@@ -45,7 +45,7 @@ class _Breaker:
 class FakeClient(Client):
     """A client without an agent. Its breakers are all closed at first, and every change applies to the very next call.
 
-    Each method raises `ValueError` for a name that the agent would reject. It accepts `wait`, but no call waits.
+    Each method raises `ValueError` for a name that the agent would refuse. The client accepts `wait`, but no call waits.
     """
 
     _raises_mistakes = True
@@ -86,11 +86,11 @@ class FakeClient(Client):
     def cache_responses(
         self, service: str, max_age: float, *, max_entries: int | None = None, max_bytes: int | None = None
     ) -> None:
-        """Gives a service the fallback `cached_response`. The age is in seconds."""
+        """Sets a service's fallback strategy to `cached_response`. `max_age` is in seconds."""
         self._rule(checked(service)).update("cached_response", max_age * 1e3, max_entries, max_bytes)
 
     def default_value(self, service: str, value: object) -> None:
-        """Gives a service the fallback `default_value`."""
+        """Sets a service's fallback strategy to `default_value`, with a value that can be encoded as JSON."""
         self._rule(checked(service)).update("default_value", json.dumps(value))
 
     def outcomes(self, service: str) -> list[Outcome]:

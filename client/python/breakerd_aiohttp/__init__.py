@@ -7,12 +7,13 @@ within the service, and ends when its body has arrived, breaks off, or is releas
 established. Each attempt of a retry is a call, so put the middleware last. A rejection is both a `breakerd.Rejected` and a
 `ClientConnectorError`. The policy's timeout applies until the response begins, and raises `asyncio.TimeoutError`.
 
-`wait` replaces the client's: the seconds for which a request may wait for its permit. That uses up its `total` timeout.
+`wait` is how many seconds a request may wait for its permit, and overrides the `wait` of the `breakerd.Client`. The wait
+counts towards the request's `total` timeout.
 
 `BreakerConnector` takes the options of `TCPConnector`, and keeps the wait for a free connection out of the service's latency.
-Its option `balance` retires a connection after a failure, a 429, a timeout or a hang, when its address is an outlier, and after
-about a minute. If the name has several addresses, it orders them by weight, and tests avoided ones. A request through a proxy
-is only guarded.
+Its option `balance` retires a connection after a failure, a 429, a timeout or a hang, when its address is an outlier, and
+after about a minute. If the host name has several addresses, the connector orders them by weight, and occasionally tests an
+address that it avoids. A request through a proxy is guarded but not balanced.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Tells a request's wait for the pool from the service's time, and with `balance` retires connections."""
+"""A connector that separates the wait for a free connection from the service's latency, and implements `balance`."""
 
 from __future__ import annotations
 
@@ -54,7 +54,7 @@ class BreakerConnector(TCPConnector):
     async def _usable_connection(
         self, exchange: Sending, route: Route, req: ClientRequest, *args: Any, **options: Any
     ) -> Connection:
-        """Returns one that is not retired. A retired one is closed here, where no other call can be using it."""
+        """Returns a connection that is not retired. It closes retired ones here, where no other call can be using them."""
         route.plan_test(req.url.raw_host or "", req.url.port or 0, lambda: self._has_room(req))
         while True:
             route.leave()
@@ -106,7 +106,7 @@ class BreakerConnector(TCPConnector):
         return protocol
 
     def clear_dns_cache(self, host: str | None = None, port: int | None = None) -> None:
-        """Forgets one answer, or all."""
+        """Removes the cached DNS answer for one host and port, or all cached answers if neither is given."""
         super().clear_dns_cache(host, port)
         if self._ordering:
             self._ordering.answers = {
@@ -114,7 +114,7 @@ class BreakerConnector(TCPConnector):
             }
 
     async def close(self, **options: Any) -> None:
-        """Closes the connections, and the resolver unless it is the program's."""
+        """Closes the connections. It also closes the resolver, unless the application has supplied its own."""
         await super().close(**options)
         for resolver in filter(None, (self._ordering, self._default_resolver)):
             await resolver.close()

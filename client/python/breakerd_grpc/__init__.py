@@ -28,7 +28,7 @@ Channel = TypeVar("Channel", grpc.Channel, grpc.aio.Channel)
 def guard(
     channel: Channel, client: breakerd.Client, key: Callable[[str], str] = service_of, *, wait: float | None = None
 ) -> Channel:
-    """Returns a channel that guards each call. Closing it closes the given one.
+    """Returns a channel that guards each call. Closing it closes the wrapped channel.
 
     `key` returns the service of a method such as `/shop.Payments/Charge`. The default is `shop.Payments`, which also applies
     if `key` raises or returns an invalid name.
@@ -36,11 +36,13 @@ def guard(
     A rejection is a `grpc.RpcError` with the status `UNAVAILABLE`, and with `breakerd.Rejected` as its `__cause__`. Like any
     status, it is raised when a future or a stream is read.
 
-    `wait` replaces the client's. A call's `timeout` includes the wait, and a cancellation ends it. Futures and streams are
-    returned at once. Outside `grpc.aio`, each waits in a thread, and beyond 1,000 for a channel, the caller waits instead.
+    `wait` is how many seconds a call may wait for its permit, and overrides the `wait` of `client`. A call's `timeout`
+    includes the wait, and a cancellation ends the wait. Futures and streams are returned at once. Outside `grpc.aio`, each of
+    them waits for its permit in its own thread. Once 1,000 are waiting on a channel, further calls block the caller instead.
 
-    The policy's timeout applies only to unary calls. A stream's latency is the time to its headers, and it is a success if it
-    is still open a second later. A cancelled upload, and a message that is invalid or too large, are not failures.
+    The policy's timeout applies only to unary calls. A stream's latency is the time to its headers, and the stream counts as a
+    success if it is still open a second after them. A cancelled upload, and a message that is invalid or too large, are not
+    failures.
     """
     if not isinstance(channel, (grpc.Channel, grpc.aio.Channel)):
         raise TypeError(f"expected a channel of grpc or grpc.aio, not {type(channel)}")

@@ -1,4 +1,4 @@
-"""What the guarded channels of both APIs have in common."""
+"""The code that the guarded channels of `grpc` and `grpc.aio` share."""
 
 from __future__ import annotations
 
@@ -23,11 +23,12 @@ def service_of(method: str) -> str:
 def reachable(channels: Mapping[str, grpc.Channel | grpc.aio.Channel]) -> list[str]:
     """Returns the instances for one call of `choose`: the keys of the guarded channels that are not known to be disconnected.
 
-    It leaves out a channel that is closed, or has failed to connect, until gRPC has reconnected it. A channel that has only
-    lost its connection stays, so one call may fail there. If all are disconnected, it returns all, and gRPC's error applies.
+    A channel that is closed or has failed to connect is left out, until gRPC has reconnected it. A channel that has only lost
+    its connection is still included, so one call may fail on it. If all channels are disconnected, all keys are returned, so
+    that the call fails with gRPC's own error.
 
-    It never blocks. Outside `grpc.aio`, gRPC then watches each channel in a thread, until the channel is closed or dropped.
-    That thread may print a harmless `ValueError` if the channel is closed while it connects.
+    This function never blocks. Outside `grpc.aio`, it makes gRPC watch each channel in a thread, until the channel is closed
+    or dropped. That thread may print a harmless `ValueError` if the channel is closed while it connects.
     """
     return [name for name, channel in channels.items() if not _is_disconnected(channel)] or list(channels)
 

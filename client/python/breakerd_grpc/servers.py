@@ -20,7 +20,10 @@ _END = object()
 
 
 class ServerInterceptor(grpc.ServerInterceptor):
-    """Runs each call as in `breakerd.request()`, and passes its service to `client.serves`. A stream is one request."""
+    """Runs each incoming call in its own scope, as `breakerd.request()` does. A stream is one request.
+
+    It also passes the name of the call's gRPC service to `client.serves`, except for health checks and reflection.
+    """
 
     def __init__(self, client: breakerd.Client) -> None:
         self._client = client

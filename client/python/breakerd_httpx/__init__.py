@@ -3,35 +3,38 @@
     http = guard(httpx.Client(http2=True), breakerd.Client())
     http = guard(httpx.AsyncClient(verify=context), breakerd.Client())
 
-`guard` keeps the client's proxies, mounts, certificates and HTTP/2 setting. `BreakerTransport` and
-`AsyncBreakerTransport` guard a single transport; a client created with `transport=` leaves proxies and `verify` to it.
+`guard` keeps the client's proxies, mounts, certificates and HTTP/2 setting. `BreakerTransport` and `AsyncBreakerTransport`
+guard a single transport; a client that is created with `transport=` leaves its proxy and `verify` settings to that transport.
 
 Each request is a call to the service named by `key`, by default its host. The call includes the redirects that are followed
 within the service. A rejection is both a `breakerd.Rejected` and the client's `ConnectError`. The shorter of the request's
 timeouts and the policy's applies until the response begins.
 
-`wait` replaces the client's: the seconds for which a request may wait for its permit. Its timeouts start after that.
+`wait` is how many seconds a request may wait for its permit, and overrides the `wait` of the `breakerd.Client`. The request's
+timeouts start after the wait.
 
-`balance` retires a connection after a failure, a 429 or a timeout, when its address is an outlier, and after about a minute.
-A cancelled call retires it if it has waited twice as long as the slowest recent successes. If the name has several addresses,
-new connections follow their weights, and try another address if one fails or is silent. With your own pool class, network
-backend, `uds` or `create_connection`, connections are only retired. A request is only guarded if it goes through a proxy, a
-mock or a wrapper of the transport, or if httpcore's private names differ from those of 1.0.3. Each case is logged once.
-With HTTP/2, the calls of an async client that overlap use up to six connections.
+`balance` retires a connection, so that it is not reused, after a failure, a 429 or a timeout, when its address is an outlier,
+and after about a minute. A cancelled call retires its connection if it has waited twice as long as the slowest recent
+successes. If the host name has several addresses, a new connection chooses among them by weight, and tries another address if
+one fails or does not respond. With HTTP/2, the concurrent calls of an async client use up to six connections.
 
-`repeatable` implies `balance`, and gives a GET, HEAD or OPTIONS without a body one more attempt on another connection.
-`breakerd.repeatable` marks other requests. A synchronous client repeats after a failure other than a timeout, and an async
-one also when the request is late. The read timeout covers both attempts until the response begins.
+With your own pool class, network backend, `uds` or `create_connection`, `balance` retires connections but does not choose
+their addresses. A request is guarded but not balanced if it goes through a proxy, a mock or a wrapper of the transport, or if
+httpcore's private names differ from those of version 1.0.3. Each case is logged once.
+
+`repeatable` implies `balance`, and gives a GET, HEAD or OPTIONS without a body one more attempt on another connection. Use
+`breakerd.repeatable` to mark other requests as repeatable. A synchronous client repeats a request after a failure other than a
+timeout. An async client also repeats it when it takes unusually long. The read timeout covers both attempts until the response
+begins.
 
 Host names are in lower case, without the scheme's default port. If `key` raises or returns an invalid name, the request
 counts for its host, and that is logged once a minute. A redirect to another service, or one that is not followed, is a
 success. Set `verify` and `http2` on the inner transport: `BreakerTransport(client, httpx.HTTPTransport(http2=True))`.
 
-A call ends when its response has been read or reading fails, even with `stream()`. 5xx is a failure, 429 is throttled,
-and other 4xx are ignored.
-A download that is closed, dropped or cancelled while data arrives is a success. A failed upload source is not counted.
-Nor is a reset or close before the response, on a connection that was idle for a second. The wait for one of `max_connections`
-is not latency.
+A call ends when its response has been read or reading fails, even with `stream()`. 5xx is a failure, 429 is throttled, and
+other 4xx are ignored. A download that is closed, dropped or cancelled while data arrives is a success. An error in the
+caller's own source of an upload is not counted. Nor is a reset or close before the response, on a connection that was idle for
+a second. Time spent waiting for a free connection under `max_connections` does not count as the service's latency.
 """
 
 from __future__ import annotations

@@ -8,30 +8,34 @@ Each request is a call to the service named by `key`, by default its host. The c
 within the service. A rejection is both a `breakerd.Rejected` and a `requests.ConnectionError`. Proxies, `verify` and
 certificates come from the session. The shorter of the request's timeout and the policy's applies until the call returns.
 
-With `max_retries`, each attempt is a call with its own `wait`, and backoff is not latency. The `Retry` sees a rejected
-attempt as a failure to connect. The caller gets the rejection if that was the last attempt, or if the backoff would exceed the
-service's share of the workers. `pool_full`, `calls_overdue` and an operator's rejection are final.
+With `max_retries`, each attempt is a separate call with its own `wait`, and the backoff does not count as latency. urllib3's
+`Retry` sees a rejected attempt as a failure to connect. The caller gets the rejection if that was the last attempt, or if
+backing off would make the service exceed its share of the workers. A rejection by an operator, or with the code `pool_full` or
+`calls_overdue`, is never retried.
 
-`wait` replaces the client's: the seconds for which a request may wait for its permit. Its timeouts start after that.
+`wait` is how many seconds a request may wait for its permit, and overrides the `wait` of the `breakerd.Client`. The request's
+timeouts start after the wait.
 
-`balance` retires a connection after a failure, a 429 or a timeout, when its address is an outlier, and after about a minute.
-If the name has several addresses, new connections follow their weights, and try another address if one fails or is silent.
-With your own pool class, connection class or `create_connection`, connections are only retired. A request is only guarded if
-it goes through a proxy, or if urllib3's private names differ from those of version 2. Each case is logged once.
+`balance` retires a connection, so that it is not reused, after a failure, a 429 or a timeout, when its address is an outlier,
+and after about a minute. If the host name has several addresses, a new connection chooses among them by weight, and tries
+another address if one fails or does not respond.
 
-`repeatable` implies `balance`, and gives a GET, HEAD or OPTIONS without a body one more attempt on another connection.
-`breakerd.repeatable` marks other requests. That attempt follows a failure other than a timeout, after any `max_retries`,
-and gets the rest of the read timeout.
+With your own pool class, connection class or `create_connection`, `balance` retires connections but does not choose their
+addresses. A request is guarded but not balanced if it goes through a proxy, or if urllib3's private names differ from those of
+version 2. Each case is logged once.
+
+`repeatable` implies `balance`, and gives a GET, HEAD or OPTIONS without a body one more attempt on another connection. Use
+`breakerd.repeatable` to mark other requests as repeatable. The extra attempt follows a failure other than a timeout, once any
+`max_retries` are used up, and gets the rest of the read timeout.
 
 Host names are in lower case, without the scheme's default port. If `key` raises or returns an invalid name, the request
 counts for its host, and that is logged once a minute. A redirect to another service, or one that is not followed, is a
 success. To tell a rejection from a connection error, catch `Rejected` first.
 
-A call ends when its response has been read or reading fails, even with `stream=True`. 5xx is a failure, 429 is
-throttled, and other 4xx are ignored.
-A download that is closed, dropped or cancelled while data arrives is a success. A failed upload source is not counted.
-Nor is a reset or close before the response, on a connection that was idle for a second. With `pool_block`, the wait for a
-connection is not latency.
+A call ends when its response has been read or reading fails, even with `stream=True`. 5xx is a failure, 429 is throttled, and
+other 4xx are ignored. A download that is closed, dropped or cancelled while data arrives is a success. An error in the
+caller's own source of an upload is not counted. Nor is a reset or close before the response, on a connection that was idle for
+a second. With `pool_block`, time spent waiting for a free connection does not count as the service's latency.
 """
 
 from __future__ import annotations
@@ -163,7 +167,10 @@ class BreakerAdapter(HTTPAdapter):
         return attempt(first.permit, None, None)
 
     def cert_verify(self, conn: Any, url: Any, verify: Any, cert: Any) -> None:
-        """Also prepares the pool. requests passes it here, wherever a subclass has got it."""
+        """Configures certificate verification, and prepares the connection pool for the guard and for `balance`.
+
+        requests passes every pool to this method, even if a subclass overrides how pools are obtained.
+        """
         super().cert_verify(conn, url, verify, cert)  # type: ignore[no-untyped-call]
         watch_pool(conn)
         if self._balance and (route := routing.get()):

@@ -29,7 +29,7 @@ class Limits(NamedTuple):
 
 
 class Owner:
-    """Stands for a decoration, and outlasts it."""
+    """Identifies one decoration of a function, and remains after that decoration has been garbage-collected."""
 
     def __init__(self, decoration: object) -> None:
         self._decoration = weakref.ref(decoration)
@@ -46,12 +46,12 @@ class Key:
 
     scope: object
     value: str | int
-    owner: Owner | None  # A named cache has none.
+    owner: Owner | None  # None for a named cache.
     may_inherit: bool = field(compare=False)  # Whether `scope` still describes the function.
 
     @property
     def subject(self) -> object:
-        """What the keys of matching decorations have in common."""
+        """The scope and the value, without the owner. Matching decorations have the same subject for the same call."""
         return self.scope, self.value
 
 
@@ -68,15 +68,15 @@ class Cache:
     def __init__(self) -> None:
         self._limits = Limits()
         self._entries: OrderedDict[Key, _Entry] = OrderedDict()
-        self._invalidated_at: dict[int, float] = {}  # By the hash of the subject.
-        # By subject, the latest entries that a decoration has stored in its first call.
+        self._invalidated_at: dict[int, float] = {}  # The time of the last invalidation, by the hash of a key's subject.
+        # For each subject, the keys of the latest results that decorations have stored in their first call.
         self._first_results: dict[object, list[Key]] = {}
         self._has_warned = False
-        self._forgotten_at = 0.0  # Stands in for the times that have been dropped.
+        self._forgotten_at = 0.0  # When `_invalidated_at` was last cleared. It applies to subjects without an entry there.
         self.forked()
 
     def forked(self) -> None:
-        """Repairs what a thread of the parent process may have left half done."""
+        """Resets the lock and the size after a fork, because a thread of the parent may have been updating the cache."""
         self._lock = threading.Lock()
         self._size = sum(entry.size for entry in self._entries.values())
 
@@ -87,9 +87,9 @@ class Cache:
             self._evict()
 
     def store(self, key: Key, value: object, began: float) -> None:
-        """Replaces the key's result, unless it was invalidated since the call `began`.
+        """Replaces the key's result, unless the key was invalidated after the time at which the call `began`.
 
-        One that cannot be kept still removes the older one.
+        If the new result cannot be cached, the older result is still removed.
         """
         try:
             frozen = value if type(value) is str or type(value) is bytes else _freeze(value)
@@ -195,4 +195,5 @@ class _Unpickler(pickle.Unpickler):
 
 
 INVALIDATIONS_MAX = 1_024
-FIRST_RESULTS_MAX = 64  # Of one subject. Each call reads them all.
+# The most keys in `Cache._first_results` for one subject. It is small because each call scans the whole list.
+FIRST_RESULTS_MAX = 64

@@ -16,7 +16,10 @@ from ..permit import Permit, is_related
 
 
 class InnerCalls:
-    """A call that does not succeed is remembered until the next call to its service begins, as a retry does."""
+    """Records the outcomes of the guarded calls inside a function that has a fallback.
+
+    An unsuccessful call is remembered until the next call to the same service begins, such as its retry.
+    """
 
     def __init__(self, path: str, function: Callable[..., Any]) -> None:
         self._path = path
@@ -24,7 +27,7 @@ class InnerCalls:
         self._outcomes: dict[str, int] = {}
         self._has_ended = False
         self.began = monotonic()
-        self.has_negative_answer = False  # Of any service. A later call does not reset it.
+        self.has_negative_answer = False  # Whether any service has given an answer such as 404. No later call resets it.
 
     @property
     def has_failed(self) -> bool:
@@ -74,7 +77,11 @@ class WithheldCalls(InnerCalls):
     """Observes one attempt of a repeatable call. Fallbacks learn only of the attempt whose result they get."""
 
     def __init__(self, path: str, permit: Permit, outer: tuple[InnerCalls, ...]) -> None:
-        """Only `outer` observe the attempt's own permit. The call's own fallback observes just the guards inside."""
+        """Starts to observe the attempt that `permit` allows.
+
+        Only the observers in `outer` learn the outcome of that permit. The repeatable call's own fallback observes just the
+        guards inside the attempt.
+        """
         super().__init__(path, lambda: None)
         self._enclosing = tuple(calls for calls in observers.get() if not calls._has_ended)
         self._notes: dict[tuple[tuple[InnerCalls, ...], str, int | None, str | None], None] | None = {}  # In order.
@@ -84,11 +91,11 @@ class WithheldCalls(InnerCalls):
 
     @property
     def outcome(self) -> int:
-        """That of the attempt so far."""
+        """The attempt's outcome so far. It is a success unless an unsuccessful call to the service is recorded."""
         return self._outcomes.get(self._path, SUCCESS)
 
     def release(self) -> None:
-        """Passes on what it has seen, and all that follows."""
+        """Passes the withheld outcomes to the enclosing fallbacks. Later outcomes are passed on at once."""
         notes, self._notes = self._notes, None
         self._has_ended = not self._enclosing
         for note in tuple(notes or ()):
@@ -110,7 +117,7 @@ class WithheldCalls(InnerCalls):
 
 
 def observe(path: str, permit: Permit | None) -> None:
-    """Tells the enclosing fallbacks that a call begins, or without a permit that it was rejected."""
+    """Tells the enclosing fallbacks that a call begins, or that it was rejected if `permit` is None."""
     if enclosing := observers.get():
         _tell(enclosing, path, None if permit else CANCELLED)
         if permit:

@@ -3,8 +3,8 @@ package breakerd;
 /**
  * A call that throws only what it declares.
  *
- * @param <T> its result
- * @param <E> its checked exception, or {@link RuntimeException}
+ * @param <T> the type of the call's result
+ * @param <E> the checked exception that the call throws, or {@link RuntimeException} if it throws none
  */
 @FunctionalInterface
 public interface Action<T, E extends Throwable> {

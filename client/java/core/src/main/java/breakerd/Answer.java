@@ -7,7 +7,7 @@ import java.time.Duration;
  *
  * @param <T> the type of the value
  * @param value the result
- * @param source where it comes from
+ * @param source where the value comes from
  * @param age how old a cached value is, and otherwise zero
  */
 public record Answer<T>(T value, Source source, Duration age) {

@@ -10,7 +10,10 @@ import java.util.Map;
 import java.util.Objects;
 import java.util.function.Consumer;
 
-/** A connection to the host's agent. Share one between all threads. It needs no running agent. */
+/**
+ * A connection to the host's agent. Share one client between all threads. A client can be created and used while no agent is
+ * running.
+ */
 public class BreakerClient implements AutoCloseable {
   static {
     CoreAccess.install(new HttpAccess());
@@ -39,7 +42,10 @@ public class BreakerClient implements AutoCloseable {
     return create(options, null);
   }
 
-  /** Creates a client whose local breakers decide calls while no agent answers. With null, those calls are allowed. */
+  /**
+   * Creates a client with in-process breakers, which decide calls while no agent answers. If {@code localBreaker} is null,
+   * those calls are allowed.
+   */
   public static BreakerClient create(Options options, LocalBreaker localBreaker) {
     return create(options, localBreaker, 0);
   }
@@ -47,8 +53,8 @@ public class BreakerClient implements AutoCloseable {
   /**
    * Creates a client that keeps slow services from taking the application's last workers.
    *
-   * @param workers the requests that the program serves at once, such as its threads, up to 1,000,000. Zero selects
-   *     {@code $BREAKERD_WORKERS}. A pool of connections belongs in {@link Service#withPool}
+   * @param workers the number of requests that the program serves at once, such as its number of threads, up to 1,000,000. Zero
+   *     selects {@code $BREAKERD_WORKERS}. State the size of a connection pool with {@link Service#withPool} instead
    */
   public static BreakerClient create(Options options, LocalBreaker localBreaker, int workers) {
     return new BreakerClient(Link.start(options, new Tallies(localBreaker, PoolSize.ofOption(workers))));
@@ -63,11 +69,14 @@ public class BreakerClient implements AutoCloseable {
   }
 
   /**
-   * Takes the number of workers from the running server of a Spring Boot application context, unless it is explicit. The starter
-   * and the bridge call this for each client that is a bean. For Tomcat, it is the {@code maxThreads} of the first connector or
-   * of its executor. For Jetty, it is the maximum of threads, less those of acceptors and selectors. A reactive application
-   * has 10,000. Calls count for at most the busy workers of Jetty, or of a Tomcat with one connector, so background work takes
-   * no idle one.
+   * Detects the number of workers from the running web server of a Spring Boot application context, unless that number was set
+   * explicitly. The starter and the bridge call this method for each client that is a bean.
+   *
+   * <p>For Tomcat, the number is the {@code maxThreads} of the first connector or of its executor. For Jetty, it is the maximum
+   * number of threads, less the acceptor and selector threads. A reactive application has 10,000 workers.
+   *
+   * <p>With Jetty, or a Tomcat with one connector, calls never count as more workers than the server has busy threads. Calls
+   * from background threads therefore do not make idle workers count as occupied.
    */
   public void detectWorkers(Object applicationContext) {
     agent.useServer(Server.ofApplication(applicationContext));
@@ -82,14 +91,17 @@ public class BreakerClient implements AutoCloseable {
   }
 
   /**
-   * Tells the agent that others call this process by this name, so that it can find the root cause of an outage. It is cheap
-   * enough for every request. Invalid names, and those after the first 64, are ignored.
+   * Tells the agent that others call this process by this name, so that it can find the root cause of an outage. This method is
+   * cheap enough to call for every request. Invalid names, and those after the first 64, are ignored.
    */
   public void serves(String name) {
     agent.serves(Objects.requireNonNull(name));
   }
 
-  /** Waits until the agent has counted all outcomes, so that they decide the next call. False without an agent. */
+  /**
+   * Waits until the agent has counted all reported outcomes, so that its next decision reflects them. Returns false if the
+   * agent is unavailable.
+   */
   public boolean flush() {
     return agent.flush();
   }
@@ -105,9 +117,11 @@ public class BreakerClient implements AutoCloseable {
   }
 
   /**
-   * Adds a listener for rejections, and for changes of the services in use. It must be thread-safe, and its exceptions are only
-   * logged. It follows a closed service for an hour after its last use. If {@link Service#acquireAsync} has to ask the agent, its
-   * rejection arrives on a thread of the library, outside the caller's span.
+   * Adds a listener for rejections, and for state changes of the services in use. The listener must be thread-safe, and its
+   * exceptions are only logged.
+   *
+   * <p>A service whose breaker is closed is watched for an hour after its last use. If {@link Service#acquireAsync} has to ask
+   * the agent, the event for its rejection is delivered on a thread of the library, outside the caller's tracing span.
    */
   public Registration listen(Consumer<? super BreakerEvent> listener) {
     return agent.listeners().add(Objects.requireNonNull(listener));
@@ -119,8 +133,8 @@ public class BreakerClient implements AutoCloseable {
   }
 
   /**
-   * Rejects the calls that use their {@linkplain Service#withWait wait}, sends the remaining outcomes and disconnects. Other
-   * calls continue as without an agent. A program that simply exits does not need this.
+   * Rejects the calls that are using their {@linkplain Service#withWait wait}, sends the remaining outcomes and disconnects.
+   * Other calls continue as they would without an agent. A program that simply exits need not call this method.
    */
   @Override
   public void close() {
@@ -135,21 +149,22 @@ public class BreakerClient implements AutoCloseable {
   }
 
   /**
-   * The settings of a client. Null selects the default.
+   * The settings of a client. A null value selects the default for that setting.
    *
    * @param socket the agent's socket; by default {@code $BREAKERD_SOCKET}, or else the standard locations
    * @param deadline how long the agent may be silent while a call waits for its answer; by default 250 ms
    * @param serviceName the name under which others call this process; by default {@code $OTEL_SERVICE_NAME}
    * @param namespace separates this client's services from those of the same name elsewhere; by default
-   *     {@code $BREAKERD_NAMESPACE}. An empty one is none. With an invalid one, the client logs the reason and allows all calls
+   *     {@code $BREAKERD_NAMESPACE}. An empty string means no namespace. If the namespace is invalid, the client logs the
+   *     reason and allows all calls
    */
   public record Options(Path socket, Duration deadline, String serviceName, String namespace) {
-    /** Uses the default namespace. */
+    /** Creates options with the default namespace. */
     public Options(Path socket, Duration deadline, String serviceName) {
       this(socket, deadline, serviceName, null);
     }
 
-    /** Applies the defaults. */
+    /** Replaces null values with their defaults, and checks the deadline. */
     public Options {
       String named = System.getenv().getOrDefault("BREAKERD_SOCKET", "");
       socket = socket != null || named.isEmpty() ? socket : Path.of(named);
@@ -168,7 +183,7 @@ public class BreakerClient implements AutoCloseable {
   }
 
   /**
-   * The totals of what went wrong between a client and its agent.
+   * Counts the calls that were affected by problems between a client and its agent.
    *
    * @param unguarded calls that were allowed without a decision of the agent
    * @param outcomesLost calls whose outcome was discarded, because it could not be sent in time

@@ -2,7 +2,7 @@ package breakerd;
 
 /** What a {@linkplain BreakerClient#listen listener} receives. */
 public sealed interface BreakerEvent {
-  /** Returns the name of the service, as this process calls it. */
+  /** Returns the name of the service, as this process names it in its calls. */
   String service();
 
   /** A breaker has changed from one known state to another. These events arrive in order, on a thread of the library. */

@@ -3,8 +3,8 @@ package breakerd;
 import java.util.concurrent.Executor;
 
 /**
- * The guards and the {@link RequestScope} around the running code. Carry them to another thread, so that guards there share
- * their permit and their request.
+ * A snapshot of the guards and the {@link RequestScope} that enclose the running code. Pass it to another thread, so that
+ * guards on that thread share the enclosing permit and belong to the same request.
  */
 public final class EnclosingGuards {
   private static final ThreadLocal<Permit> INNERMOST = new ThreadLocal<>();

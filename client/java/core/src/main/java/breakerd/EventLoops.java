@@ -5,7 +5,7 @@ import java.lang.reflect.Method;
 import java.util.List;
 import java.util.function.Predicate;
 
-/** Recognizes threads that must not wait, without depending on their libraries. */
+/** Recognizes threads that must not block, such as event loops, without depending on the libraries that create them. */
 public final class EventLoops {
   // These are the ends of type names, because libraries are often relocated.
   private static final List<String> MARKERS =
@@ -30,8 +30,8 @@ public final class EventLoops {
   private EventLoops() {}
 
   /**
-   * Returns whether this thread runs an event loop of Netty, Vert.x or XNIO, a non-blocking scheduler of Reactor or RxJava, or a
-   * task of Kotlin's {@code Dispatchers.Default}. Their pools for blocking work are no event loops.
+   * Returns whether this thread runs an event loop of Netty, Vert.x or XNIO, a non-blocking scheduler of Reactor or RxJava, or
+   * a task of Kotlin's {@code Dispatchers.Default}. It returns false in those libraries' thread pools for blocking work.
    */
   public static boolean isCurrentThread() {
     Thread thread = Thread.currentThread();

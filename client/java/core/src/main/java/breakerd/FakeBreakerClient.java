@@ -31,7 +31,11 @@ public final class FakeBreakerClient extends BreakerClient {
     super(new FakeAgent());
   }
 
-  /** Throws {@link IllegalArgumentException} for a name that the agent would not guard. */
+  /**
+   * Returns the service with this name.
+   *
+   * @throws IllegalArgumentException if the name is invalid, so that the agent would not guard its calls
+   */
   @Override
   public Service service(String name) {
     return super.service(ServiceNames.require(name));
@@ -44,7 +48,10 @@ public final class FakeBreakerClient extends BreakerClient {
     return this;
   }
 
-  /** Rejects calls to a service and its endpoints, even lifted ones, with a {@code retryAfter} of 30 seconds. */
+  /**
+   * Opens a service's breaker. Calls to the service and its endpoints are then rejected with a {@code retryAfter} of 30
+   * seconds, even those made through {@link Service#lifted}.
+   */
   public void openBreaker(String service) {
     fake.breaker(service).isOpen = true;
     fake.announce();
@@ -73,7 +80,10 @@ public final class FakeBreakerClient extends BreakerClient {
     fake.breaker(service).fallback.follow(new FallbackStore.Rule("default_value", 0, 0, 0, json));
   }
 
-  /** Simulates the loss or the return of the agent. Without it, all calls are allowed and all states are unknown. */
+  /**
+   * Simulates the loss or the return of the agent. While the agent is unavailable, all calls are allowed and all states are
+   * unknown.
+   */
   public void setAgentAvailable(boolean isAvailable) {
     fake.isAvailable = isAvailable;
     fake.announce();

@@ -6,10 +6,10 @@ import java.time.Duration;
  * The settings of the breakers that decide calls in this process while no agent answers.
  *
  * @param failures how many consecutive failures or timeouts open a service's breaker
- * @param waitTime how long it then rejects calls, before it allows one probe
+ * @param waitTime how long an open breaker rejects calls before it allows one probe
  */
 public record LocalBreaker(int failures, Duration waitTime) {
-  /** Five failures and five seconds. */
+  /** The default settings: a breaker opens after five consecutive failures, and allows a probe after five seconds. */
   public static final LocalBreaker DEFAULT = new LocalBreaker(5, Duration.ofSeconds(5));
 
   /** Checks the settings. */

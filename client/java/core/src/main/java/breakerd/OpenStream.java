@@ -44,7 +44,10 @@ public final class OpenStream {
   private boolean isJudgedForStrikes;
   private boolean hasEnded;
 
-  /** A stream whose reads are not observed teaches its name nothing, and cannot stall. */
+  /**
+   * Creates an observer. Unless {@code observesReads} is set, the stream cannot count as stalled, and adds nothing to the
+   * service's history of stalls.
+   */
   OpenStream(Permit permit, Grant grant, long latencyNanos, boolean observesReads) {
     this.permit = permit;
     this.grant = grant;
@@ -103,7 +106,12 @@ public final class OpenStream {
     }
   }
 
-  /** Takes a success for a clean end, a failure for a lost connection, and anything else for the caller's own act. */
+  /**
+   * Reports how the stream has ended. Only the first report counts.
+   *
+   * @param ending a success if the stream ended cleanly, or a failure if its connection was lost. Any other outcome means that
+   *     the caller ended the stream
+   */
   public synchronized void end(Outcome ending) {
     if (hasEnded) {
       return;

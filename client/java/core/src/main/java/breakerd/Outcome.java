@@ -12,11 +12,11 @@ import java.util.Objects;
 import java.util.function.UnaryOperator;
 
 /**
- * The report of a call.
+ * The outcome of a call, as it is reported to the agent.
  *
  * @param result how the call ended
  * @param kind names a failure, such as {@code connect} or {@code http_503}; may be empty
- * @param ownFault marks a failure of this host, such as a missing route, which other hosts do not count
+ * @param ownFault marks a failure of this host, such as a missing route, which other hosts do not count against the service
  * @param retryAfter the wait that the service asked for, or zero
  * @param classes the class names that a policy's {@code exceptions} and {@code ignore} lists may match
  */
@@ -41,7 +41,7 @@ public record Outcome(Result result, String kind, boolean ownFault, Duration ret
     ABANDONED
   }
 
-  /** Treats null as absent. */
+  /** Replaces a null {@code kind}, {@code retryAfter} or {@code classes} with an empty or zero value. */
   public Outcome {
     kind = Objects.requireNonNullElse(kind, "");
     retryAfter = Objects.requireNonNullElse(retryAfter, Duration.ZERO);
@@ -54,13 +54,13 @@ public record Outcome(Result result, String kind, boolean ownFault, Duration ret
   }
 
   /**
-   * Classifies an exception by a database's error code, or else by the innermost of its causes that has a meaning. Beyond the
-   * rules that all libraries share (agent/docs/libraries.md), these apply:
+   * Classifies an exception by a database's error code, or else by the innermost of its causes that the library recognizes.
+   * Beyond the rules that all libraries share (agent/docs/libraries.md), these apply:
    *
    * <ul>
-   *   <li>Ignored: a denial of Spring Security, failed Bean Validation, a request that the HTTP client refuses to send, a servlet
-   *       client that has left or sent too much, an empty {@code Optional}, and a status below 500 other than 429 from
-   *       {@code ResponseStatus} or a {@code WebApplicationException}.
+   *   <li>Ignored: a denial of Spring Security, failed Bean Validation, a request that the HTTP client refuses to send, a
+   *       servlet's client that has disconnected or sent too much data, an empty {@code Optional}, and a status below 500 other
+   *       than 429 from {@code ResponseStatus} or a {@code WebApplicationException}.
    *   <li>Not counted, unless its cause is a known error, and thrown without the fallback: Spring AMQP's requeue, reject and
    *       acknowledge, {@code KafkaBackoffException}, {@code BpmnError} and Scala's {@code ControlThrowable}.
    *   <li>Abandoned, but retried and given the fallback: {@code GOAWAY received} and {@code too many concurrent streams} from the
@@ -68,16 +68,18 @@ public record Outcome(Result result, String kind, boolean ownFault, Duration ret
    *   <li>PostgreSQL's driver reports {@code setQueryTimeout} and {@code Statement.cancel} alike. Through Spring or JPA,
    *       that is a timeout. Through plain JDBC, the call is abandoned and not retried. The server's {@code statement_timeout}
    *       is always a timeout.
-   *   <li>A policy's {@code exceptions} and {@code ignore} match the class, its superclasses and those of its causes.
+   *   <li>A policy's {@code exceptions} and {@code ignore} match the exception's class and superclasses, and those of its
+   *       causes.
    * </ul>
    *
-   * <p>These guesses are deprecated, so use {@link Service#classify} instead of relying on them:
+   * <p>The following heuristics are deprecated. Use {@link Service#classify} instead of relying on them:
    *
    * <ul>
    *   <li>An unknown exception with {@code Timeout} in its class name is a timeout.
-   *   <li>A value that a driver refuses is recognized by the class that throws, and a refused HTTP request by its message.
-   *   <li>A PostgreSQL query that is cancelled within a second is always abandoned. A later one runs the fallback, but through
-   *       plain JDBC only if the call was timed.
+   *   <li>A value that a database driver refuses is recognized by the class that throws the exception. A request that an HTTP
+   *       client refuses to send is recognized by the exception's message.
+   *   <li>A PostgreSQL query that is cancelled within a second is always abandoned. A query that is cancelled later runs the
+   *       fallback. Through plain JDBC, it does so only if the library measured the call's duration.
    * </ul>
    */
   public static Outcome ofException(Throwable error) {
@@ -85,8 +87,8 @@ public record Outcome(Result result, String kind, boolean ownFault, Duration ret
   }
 
   /**
-   * Classifies an HTTP response. {@code header} returns the value of a header, or null. Report the result itself instead of a
-   * copy, so that a policy can count an ignored status.
+   * Classifies an HTTP response. {@code header} returns the value of a header, or null. Report the returned object itself, not
+   * a copy of it. Otherwise a policy cannot count a status that is ignored by default.
    */
   public static Outcome ofStatus(int status, UnaryOperator<String> header) {
     if (status == 408) {

@@ -1,6 +1,9 @@
 package breakerd;
 
-/** Shows a breaker of another library in the agent's status. It opens none of the agent's breakers. */
+/**
+ * Shows the state of one of the application's own circuit breakers, such as resilience4j's, in the agent's status. It does not
+ * open any of the agent's breakers.
+ */
 public final class OwnBreaker implements AutoCloseable {
   private final Service service;
   private boolean isRejecting;
@@ -10,7 +13,7 @@ public final class OwnBreaker implements AutoCloseable {
     this.service = service;
   }
 
-  /** Sets whether the breaker is open, half-open or forced open. */
+  /** Sets whether the application's breaker is rejecting calls, which means that it is open, half-open or forced open. */
   public synchronized void setRejecting(boolean rejects) {
     if (rejects != isRejecting && !isRemoved) {
       isRejecting = rejects;

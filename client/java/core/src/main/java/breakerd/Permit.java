@@ -26,11 +26,12 @@ import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.function.Function;
 
 /**
- * Allows one call. Report its outcome, on every path. Otherwise it counts as cancelled once it is garbage-collected.
+ * The permission to make one call. Report the call's outcome on every code path. A permit without a report counts as cancelled
+ * once it is garbage-collected.
  *
- * <p>A permit that is acquired inside a related one borrows its grant, so that the call takes one probe or slot and
- * counts once. The borrower reports a failure at once. It hands any other outcome back, because the lender may still
- * find that the call has failed.
+ * <p>If a permit is acquired inside the call of another permit for the same service, a parent or an endpoint, the two share one
+ * decision of the agent, so that the call takes one probe or slot and counts once. The inner permit reports a failure at once.
+ * It passes any other outcome to the outer permit, because the outer call may still fail.
  */
 public final class Permit {
   /** How long an open stream or body may hold the permit of a recovering service. */
@@ -88,7 +89,7 @@ public final class Permit {
   private Ended pending;
   private long sampled;
 
-  // The slots of max_concurrent: that which this guard keeps, that of an outer guard, and the latter once it is borrowed.
+  // Slots of max_concurrent: the slot that this guard keeps, the one that an outer guard offers, and the one borrowed from it.
   private HeldSlot kept;
   private HeldSlot offered;
   private HeldSlot loan;
@@ -230,7 +231,10 @@ public final class Permit {
         }).thenApply(permit::adopt);
   }
 
-  /** Requests an ordinary permit without waiting. The result is null after a refusal, which nobody sees or counts. */
+  /**
+   * Requests an ordinary permit without waiting. The result is null if the attempt is refused, which is neither announced nor
+   * counted.
+   */
   static CompletableFuture<Permit> acquireAtOnce(Service service, boolean isBlocking) {
     Permit permit = new Permit(service);
     CompletionStage<Grant> granted = permit.grant != null ? CompletableFuture.completedFuture(null)
@@ -304,7 +308,12 @@ public final class Permit {
     }
   }
 
-  /** Ends a call that its caller has ended, with an error or null. A deadline that ran during the wait is no timeout. */
+  /**
+   * Reports a call that the caller has given up, for example by cancelling it. If the call had to wait for its permit, a
+   * timeout is reported as abandoned, because the caller's deadline was already running during the wait.
+   *
+   * @param error the exception with which the caller ended the call, or null to report the call as abandoned
+   */
   public void reportGivenUp(Throwable error) {
     Outcome outcome = error == null ? Outcome.ABANDONED : Outcome.ofException(Futures.unwrap(error));
     report(hasWaited && outcome.result() == Outcome.Result.TIMEOUT ? Outcome.ABANDONED : outcome);
@@ -331,15 +340,15 @@ public final class Permit {
   }
 
   /**
-   * Marks the call as a stream, which may be healthy and send nothing. If the service is recovering and has not responded
-   * after a second, the permit is returned, so that another call can probe. It counts as in flight only if the service's
-   * last ten streams have each responded within five seconds.
+   * Marks the call as a stream, which may send nothing although it is healthy. If the service is recovering and has not
+   * responded after a second, the permit is released, so that another call can be the probe. While the stream waits for its
+   * response, it counts as in flight only if the service's last ten streams have each responded within five seconds.
    */
   public void expectStream() {
     expectStreamOf("");
   }
 
-  /** Like {@link #expectStream}, but judges by the earlier streams of one method of the service. */
+  /** Like {@link #expectStream}, but considers only the earlier streams of the given method of the service. */
   public synchronized void expectStreamOf(String method) {
     streamMethod = method;
     watch(Outcome.CANCELLED);
@@ -356,8 +365,10 @@ public final class Permit {
   }
 
   /**
-   * Marks the call as an HTTP request to a host, with its port unless that is the scheme's default. An adapter of the HTTP client
-   * inside {@link #run} then takes no permit for that host, and reports its addresses under this permit's service.
+   * Marks the call as an HTTP request to a host. If an HTTP client's adapter then sends a request to that host inside
+   * {@link #run}, it takes no permit of its own, and reports the host's addresses under this permit's service.
+   *
+   * @param host the host name, with its port unless that is the scheme's default
    */
   public synchronized void coverRequestTo(String host) {
     coveredHost = host;
@@ -413,7 +424,10 @@ public final class Permit {
     return hasMetDeadConnection ? Ended.UNUSED : queue == null ? null : queue.substitute(call);
   }
 
-  /** Records whether an upload waits for the caller's own data. Meanwhile, the call is neither in flight nor timed. */
+  /**
+   * Records whether an upload is waiting for the caller to produce data. During such a wait, the call does not count as in
+   * flight, and the time does not count as the service's latency.
+   */
   public synchronized void producing(boolean isProducing) {
     if (body == null) {
       upload = Objects.requireNonNullElseGet(upload, UploadClock::new);
@@ -423,16 +437,18 @@ public final class Permit {
   }
 
   /**
-   * Marks an exception as the caller's own, such as that of reading a body that it has closed. Enclosing guards then ignore
-   * it and run no fallback. If the body had stalled, they count the call as abandoned, and run their fallback.
+   * Marks an exception as caused by the caller, for example by reading a body that the caller has closed. Enclosing guards then
+   * ignore the exception and run no fallback. However, if the body had stalled, they count the call as abandoned and run their
+   * fallback.
    */
   public synchronized void blameCaller(Throwable error) {
     Classifier.decide(error, hasStalled ? Marks.GAVE_UP : Marks.CALLERS_ACT);
   }
 
   /**
-   * Records that a successful response has begun. If the service is recovering and the call is still open after a second,
-   * it counts as a success. From now on, it is in flight and timed only between {@link #reading} and {@link #received}.
+   * Records that a successful response has begun. If the service is recovering and the call is still open after a second, it
+   * counts as a success. From now on, the call counts as in flight, and its latency grows, only between {@link #reading} and
+   * {@link #received}.
    */
   public void responded() {
     synchronized (this) {
@@ -473,7 +489,10 @@ public final class Permit {
     }
   }
 
-  /** Ends the call of a stream as a success. A probe does not wait for an enclosing guard, which may run as long. */
+  /**
+   * Reports that a stream is established, which ends its call as a success. If the call is a probe, the success is reported
+   * without waiting for an enclosing guard, because that guard may run as long as the stream.
+   */
   public void established() {
     synchronized (this) {
       noteResponse();
@@ -486,7 +505,7 @@ public final class Permit {
 
   /**
    * Like {@link #established}, for a stream whose end the caller can observe. While the service's streams keep breaking early,
-   * the result reports the outcome instead.
+   * the success is not reported now, and the returned {@link OpenStream} reports the outcome later.
    */
   public OpenStream openStream() {
     return openStream(false);
@@ -563,7 +582,10 @@ public final class Permit {
     return !hasEnded;
   }
 
-  /** Ends the call. Only the first report counts. An abandoned response is a success, unless its body has stalled. */
+  /**
+   * Ends the call and reports its outcome. Only the first report counts. A call that is abandoned after its response has begun
+   * counts as a success, unless its body has stalled.
+   */
   public void report(Outcome outcome) {
     if (isDeferred) {
       return;

@@ -18,13 +18,13 @@ import java.util.function.ToLongFunction;
 import java.util.function.UnaryOperator;
 
 /**
- * Makes calls that the policy's {@code fallback} answers if they are rejected or fail. It is immutable.
+ * Makes guarded calls, and applies the policy's {@code fallback} to those that are rejected or fail. Instances are immutable.
  *
- * <p>The client caches results by service, type and key. A key must contain all that the result depends on, such as the
- * operation and the user. All instances share the cache, and a {@code List<Price>} has the same type as a {@code List<Order>}.
- * Streams and other closeable results are not cached.
+ * <p>The client caches results by service, type and key. A key must include everything that the result depends on, such as the
+ * operation and the user. All instances for a service share its cache, which cannot tell a {@code List<Price>} from a
+ * {@code List<Order>}, because type arguments are erased. Streams and other closeable results are not cached.
  *
- * @param <T> the result of the calls
+ * @param <T> the type of the calls' results
  */
 public final class PolicyFallback<T> {
   private static final Warning NOT_CACHED = new Warning();
@@ -51,22 +51,34 @@ public final class PolicyFallback<T> {
     this.copier = Objects.requireNonNull(copier);
   }
 
-  /** Returns one that measures results itself. By default, text and bytes count by length, and an object or element as 256. */
+  /**
+   * Returns a copy of this object that uses the given function to measure the size of a cached result in bytes. By default,
+   * text and byte arrays count by their length, and other primitive arrays as 8 bytes per element. Any other object, or element
+   * of an array or collection, counts as 256 bytes.
+   */
   public PolicyFallback<T> sizedBy(ToLongFunction<? super T> bytes) {
     return new PolicyFallback<>(service, type, decoder, bytes, copier);
   }
 
-  /** Returns one that copies results into and out of the cache. By default, arrays and collections get a shallow copy. */
+  /**
+   * Returns a copy of this object that uses the given function to copy results into and out of the cache. By default, an array,
+   * {@code ArrayList}, {@code HashMap} or {@code HashSet} gets a shallow copy, and any other value is shared.
+   */
   public PolicyFallback<T> copiedBy(UnaryOperator<T> copy) {
     return new PolicyFallback<>(service, type, decoder, sizer, copy);
   }
 
-  /** Makes a call. If it fails and the policy has no answer, it ends as {@link Service#execute(Action)} does. */
+  /**
+   * Makes a guarded call, and caches its result under the key if the policy asks for that. If the call is rejected or fails and
+   * the policy has no answer, this method behaves like {@link Service#execute(Action)}.
+   */
   public <E extends Throwable> Answer<T> execute(String key, Action<T, E> call) throws E {
     return execute(key, call, null);
   }
 
-  /** Makes a call. The function runs if the policy has no answer, and may be null. */
+  /**
+   * Like {@link #execute(String, Action)}, but runs {@code fallback} if the policy has no answer. {@code fallback} may be null.
+   */
   public <E extends Throwable> Answer<T> execute(String key, Action<T, E> call, Function<Throwable, ? extends T> fallback)
       throws E {
     return recover(key, () -> service.execute(call), fallback);

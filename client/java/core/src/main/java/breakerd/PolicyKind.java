@@ -1,11 +1,16 @@
 package breakerd;
 
-/** How the agent's configuration covers a service. It tells an application whether thresholds of its own should apply. */
+/**
+ * How the agent's configuration covers a service. An application can use it to decide whether its own thresholds should apply.
+ */
 public enum PolicyKind {
-  /** The agent's file has an entry for the service. An agent that is too old to say so, and the fake, report this too. */
+  /**
+   * The agent's configuration file has an entry for the service. {@link FakeBreakerClient} also reports this value, and so does
+   * an agent that is too old to report the kind of policy.
+   */
   ENTRY,
   /** Only the agent's defaults apply, or the agent has not decided a call yet. */
   DEFAULTS,
-  /** The agent only watches the service. */
+  /** The service is in shadow mode: the agent only counts the calls that it would reject. */
   SHADOW
 }

@@ -12,10 +12,11 @@ import java.util.function.Consumer;
  * Makes a guarded call for each item of a queue, in order, on a thread that must also poll a message broker. It is not safe for
  * concurrent use. It repeats failed calls, so they must be reads, or writes with an idempotency key.
  *
- * <p>A breaker cannot tell a bad item from an outage, because repeating that item trips it too. So each failure is followed by a
- * check: a harmless call that succeeds whenever a good item would. Only a failure between two successful checks uses an attempt,
- * and a failed check restores all attempts. Any exception or unsuccessful status is a failure here, even one that the breaker
- * ignores, because expired credentials or a read-only database fail good items too.
+ * <p>A breaker cannot tell a bad item from an outage, because repeating a bad item also trips it. So the worker follows each
+ * failure with a check: a harmless call that succeeds whenever the call for a good item would. A failure uses one of the item's
+ * attempts only if the checks before and after it both succeed, and a failed check restores all attempts. The worker treats any
+ * exception or unsuccessful status as a failure, even one that the breaker ignores, because expired credentials or a read-only
+ * database make good items fail too.
  *
  * <p>Rejected and throttled calls are repeated without limit. Retries pause for up to a second, or follow a {@code Retry-After}
  * of up to five minutes.
@@ -47,7 +48,10 @@ public final class QueueWorker<T> {
   /** The destination of items that have used all their attempts. */
   @FunctionalInterface
   public interface DeadLetters<T> {
-    /** Stores the item before it returns. The second argument is the exception or result of its last call. */
+    /**
+     * Stores the item, and returns only once it is stored. {@code errorOrResult} is the exception or result of the item's last
+     * call.
+     */
     void store(T item, Object errorOrResult) throws Exception;
   }
 
@@ -73,9 +77,9 @@ public final class QueueWorker<T> {
   }
 
   /**
-   * Works on the queue for about a second, and at most for five seconds plus one call. It removes each item that has succeeded
-   * or become a dead letter, and passes it to {@code finished}. The caller may change the queue between two turns. Attempts are
-   * remembered while the same object is first.
+   * Processes the queue for one turn, which lasts about a second, and at most five seconds plus the duration of one call. It
+   * removes each item that has succeeded or become a dead letter, and passes it to {@code finished}. The caller may change the
+   * queue between two turns. An item's attempts are remembered for as long as the same object is at the head of the queue.
    *
    * @throws Exception if the thread is interrupted, or a dead letter cannot be stored. The item then stays in the queue.
    */

@@ -5,7 +5,7 @@ import java.net.ConnectException;
 import java.time.Duration;
 import java.util.Optional;
 
-/** A breaker has rejected the call, so it was not made. */
+/** Thrown when a breaker or a limit rejects a call. The call was not made. */
 public final class RejectedException extends RuntimeException {
   private static final long serialVersionUID = 1L;
 
@@ -43,17 +43,23 @@ public final class RejectedException extends RuntimeException {
     return rejection.state();
   }
 
-  /** Returns the code of the reason, such as {@code failure_rate}. */
+  /**
+   * Returns the reason code, such as {@code failure_rate} for an open breaker, or {@code max_concurrent} or
+   * {@code rate_limited} for a limit. agent/docs/troubleshooting.md lists all codes.
+   */
   public String code() {
     return rejection.code();
   }
 
-  /** Returns the reason for people. */
+  /** Returns a human-readable explanation of the rejection. */
   public String reason() {
     return rejection.reason();
   }
 
-  /** Returns {@code own}, {@code operator}, {@code cluster} or {@code hearsay}. */
+  /**
+   * Returns what the decision was based on: {@code own} for calls on this host, {@code cluster} for calls on this host and its
+   * peers, {@code hearsay} for calls on other hosts only, or {@code operator} for an override or a drill.
+   */
   public String evidence() {
     return rejection.evidence();
   }

@@ -1,11 +1,15 @@
 package breakerd;
 
 /**
- * Marks one request, so that it may finish once it has begun. After its call to a service has succeeded, half-open, a ramp and
- * an overload allow its next 50 calls to that service, for 30 seconds. It covers all clients, and is safe for concurrent use.
- * Its parallel calls hold one worker between them.
+ * Marks the calls that belong to one incoming request, so that a request that has begun can finish. A scope applies to all
+ * clients, and is safe for concurrent use. The request's parallel calls count as one worker.
  *
- * <p>{@link EnclosingGuards} carries it to other threads. Once it is closed, work that still carries it makes ordinary calls.
+ * <p>Once a call of the request to a service has succeeded, its next 50 calls to that service within 30 seconds are allowed,
+ * even if the breaker is half-open or ramping, or the service is overloaded. Other limits, such as {@code max_concurrent} and
+ * {@code rate_limit}, still apply.
+ *
+ * <p>Use {@link EnclosingGuards} to pass the scope to other threads. Once the scope is closed, work that still holds it makes
+ * ordinary calls.
  */
 public final class RequestScope implements AutoCloseable {
   private static final ThreadLocal<RequestHistory> ENTERED = new ThreadLocal<>();
@@ -13,9 +17,9 @@ public final class RequestScope implements AutoCloseable {
   private final RequestHistory request;
   private final boolean isJoined;
 
-  /** A thread's stay in a scope. */
+  /** A handle that keeps a thread in a scope until the handle is closed. */
   public interface Entry extends AutoCloseable {
-    /** Returns this thread to its previous scope. Call it on the thread that has entered. */
+    /** Returns this thread to its previous scope. Call this method on the thread that entered the scope. */
     @Override
     void close();
   }
@@ -25,7 +29,10 @@ public final class RequestScope implements AutoCloseable {
     this.isJoined = isJoined;
   }
 
-  /** Begins a request on this thread. Inside an open scope, it joins that one, and closing the result has no effect. */
+  /**
+   * Begins a request on this thread. If a scope is already open, the new scope joins it, and closing the new scope has no
+   * effect.
+   */
   public static RequestScope open() {
     RequestHistory outer = current(EnclosingGuards.innermost());
     if (outer != null) {
@@ -36,7 +43,10 @@ public final class RequestScope implements AutoCloseable {
     return scope;
   }
 
-  /** Begins a request for a server's middleware. It never joins another, and applies only where it is {@link #enter}ed. */
+  /**
+   * Begins a request without binding it to this thread, for use in a server's middleware. The scope never joins another one,
+   * and applies only on threads that {@link #enter} it.
+   */
   public static RequestScope detached() {
     return new RequestScope(new RequestHistory(), false);
   }
@@ -46,7 +56,7 @@ public final class RequestScope implements AutoCloseable {
     return switchTo(request);
   }
 
-  /** Ends the request. Any thread may call it, more than once. */
+  /** Ends the request. This method may be called from any thread, and more than once. */
   @Override
   public void close() {
     if (!isJoined) {
@@ -64,7 +74,7 @@ public final class RequestScope implements AutoCloseable {
     return request == null || request.hasEnded() ? null : request;
   }
 
-  /** Enters a request. Null is none. */
+  /** Makes this thread's calls part of a request, or of no request if the argument is null. */
   static Entry switchTo(RequestHistory request) {
     RequestHistory before = ENTERED.get();
     ENTERED.set(request);

@@ -8,9 +8,9 @@ import java.util.concurrent.ThreadLocalRandom;
 import java.util.concurrent.TimeUnit;
 
 /**
- * The predicates and the wait function for a retry library. Put the retry around the guard, and use {@link #waitBefore}
- * with the predicates, because it applies {@code Retry-After}. Its pause also shows which call is the retry, so that retries
- * that succeed can earn more.
+ * The predicates and the wait function for a retry library. Put the retry around the guard, and use {@link #waitBefore} with
+ * the predicates, because that method applies {@code Retry-After}. The library also uses the pause that it returns to recognize
+ * which call is the retry, so that successful retries can earn further retries.
  *
  * <p>Retry only calls that may be repeated: reads, or writes with an idempotency key.
  *
@@ -32,7 +32,10 @@ public final class Retries {
     watch();
   }
 
-  /** Returns whether to retry after this exception. If so, it takes a retry from the budget, also after the last attempt. */
+  /**
+   * Returns whether to retry after this exception. If so, it takes a retry from the budget, even if the retry library has no
+   * attempts left.
+   */
   public boolean allows(Throwable error) {
     if (!(Futures.unwrap(error) instanceof Exception)) {
       return false;

@@ -9,8 +9,9 @@ import java.util.concurrent.ThreadLocalRandom;
 import java.util.function.Supplier;
 
 /**
- * Chooses the instances of one call, for a client's own load balancer. Its attempts count only for the instances' weights.
- * Applications use {@link Service#choose}. It is safe for concurrent use, and never blocks.
+ * Chooses the instances for one call, on behalf of a client's own load balancer. The outcomes of the call's attempts affect
+ * only the instances' weights. Applications should use {@link Service#choose} instead. This class is safe for concurrent use,
+ * and never blocks.
  */
 public final class Route {
   private final Service service;
@@ -34,7 +35,7 @@ public final class Route {
   private boolean isPending;
   private boolean hasEnded;
 
-  /** One try of the call at one instance. */
+  /** One attempt of the call, sent to one instance. */
   public final class Attempt {
     private final String instance;
     private final Choice choice;
@@ -45,7 +46,10 @@ public final class Route {
       choice.beginAt(instance, began);
     }
 
-    /** Marks it as the attempt that answers the call. The others that are still open, such as hedges, do not count. */
+    /**
+     * Marks this attempt as the one that answers the call. Other attempts that are still in flight, such as hedged requests,
+     * are not counted.
+     */
     public void commit() {
       synchronized (Route.this) {
         if (open.size() > 1 && open.contains(this)) {
@@ -54,7 +58,10 @@ public final class Route {
       }
     }
 
-    /** Reports its outcome. Only the first report counts. Without one, it gets the outcome of the route's permit. */
+    /**
+     * Reports this attempt's outcome. Only the first report counts. An attempt that is never reported gets the outcome of the
+     * route's permit.
+     */
     public void end(Outcome outcome) {
       synchronized (Route.this) {
         if (open.remove(this)) {
@@ -72,13 +79,13 @@ public final class Route {
   }
 
   /**
-   * Picks as {@link Service#choose} does, and prefers another instance than that of the previous attempt. If the result is
-   * empty, pick again when {@code repick} runs or the other arguments change.
+   * Picks an instance as {@link Service#choose} does, and prefers a different instance from that of the previous attempt. If
+   * the result is empty, call this method again when {@code repick} runs or the other arguments change.
    *
-   * @param instances those that can take a call now; the list must not be empty, or change afterwards
-   * @param mayGrow whether others are connecting; the call then waits for them instead of being rejected
-   * @param repick runs on a thread of the library, once the agent has answered or has failed to
-   * @throws RejectedException if all instances reject a guarded call. An unguarded one gets any of them
+   * @param instances the instances that can take a call now; the list must not be empty, or change afterwards
+   * @param mayGrow whether other instances are still connecting; the call then waits for them instead of being rejected
+   * @param repick runs on a thread of the library, once the agent has answered or the request to it has failed
+   * @throws RejectedException if all instances reject a guarded call. An unguarded call gets a random instance instead
    */
   public synchronized Optional<String> pick(List<String> instances, boolean mayGrow, Runnable repick) {
     Choice choice = Choice.ofRoute(service, instances);
@@ -86,8 +93,9 @@ public final class Route {
   }
 
   /**
-   * Like {@link #pick}, for a list that repeats each instance by its share of the calls. The entries take turns, and a sick
-   * instance loses its turns. Calls in flight and single failures move no calls, so healthy instances keep their shares.
+   * Like {@link #pick}, but uses round robin over a list in which each instance appears in proportion to its share of the
+   * calls. The turns of a sick instance are skipped. Calls in flight and single failures do not affect the choice, so healthy
+   * instances keep their shares.
    */
   public synchronized Optional<String> pickInTurn(List<String> entries, Runnable repick) {
     Choice choice = Choice.ofRoute(service, entries.stream().distinct().toList());

@@ -27,7 +27,8 @@ import java.util.function.Function;
 import java.util.function.Supplier;
 
 /**
- * Something that the program calls. It is safe for concurrent use.
+ * Guards the calls to one service, such as an API or a database. Get an instance from {@link BreakerClient#service}. This class
+ * is safe for concurrent use.
  *
  * <p>A fallback provides the result if a call is rejected or fails. Exceptions that do not count against the service,
  * such as a 404 or an interruption, are thrown as they are, and so is an {@link Error}. A failed result, such as a response
@@ -56,7 +57,7 @@ public final class Service {
 
   private final boolean isRepeatable;
 
-  /** Saves the lookup by name while it has a decision. */
+  /** Caches the service's tally, to avoid a lookup by name for as long as the tally has a decision. */
   volatile Tally tally;
 
   Service(Agent agent, String name, long maxWaitNanos) {
@@ -77,10 +78,12 @@ public final class Service {
   }
 
   /**
-   * Returns this service with the application's own rule for results and exceptions. The rule sees no rejection. If it throws
-   * or returns an outcome without a result, the default applies to that call, and the client logs that once a minute.
-   * Fallbacks, retries and enclosing guards follow an exception's outcome. The rule cannot excuse a failure that an inner guard
-   * or the HTTP interceptor has counted.
+   * Returns a handle for this service that classifies results and exceptions with the application's own rule.
+   *
+   * <p>The rule is not called for rejections. If it throws, or returns an outcome whose result is null, the default
+   * classification applies to that call, and the client logs that once a minute. Fallbacks, retries and enclosing guards act on
+   * the outcome that the rule gives an exception. The rule cannot withdraw a failure that an inner guard or the HTTP
+   * interceptor has already counted.
    */
   public Service classify(OutcomeClassifier rule) {
     Objects.requireNonNull(rule);
@@ -88,24 +91,26 @@ public final class Service {
   }
 
   /**
-   * Returns this service for calls that start at once and hold no thread. They never wait for a worker. Where others wait for
-   * overdue calls, they are rejected, unless the number of workers is set.
+   * Returns a handle for this service whose calls start at once and hold no thread. Such calls never wait for a worker. When a
+   * blocking call would wait for overdue calls to end, an asynchronous call is rejected instead, unless the number of workers
+   * is set.
    */
   public Service asynchronous() {
     return new Service(agent, name, true, gate, classifier, maxWaitNanos, choice, continued, isRepeatable);
   }
 
   /**
-   * Returns this service for calls that another circuit breaker decides. Only the worker pool and the last known
-   * {@code max_concurrent} can reject them, and the agent does not get their outcomes.
+   * Returns a handle for this service whose calls are decided by another circuit breaker. Only the worker pool and the last
+   * known {@code max_concurrent} can reject these calls, and their outcomes are not reported to the agent.
    */
   public Service withoutBreaker() {
     return through(Gate.UNREPORTED);
   }
 
   /**
-   * Returns this service for calls that the application allows despite a trip or a ramp. Overrides, drills and limits still
-   * reject them, the agent gets their outcomes, and they have no {@linkplain #withWait wait}.
+   * Returns a handle for this service whose calls are allowed even while the breaker is open or recovering. Overrides, drills
+   * and limits, such as {@code max_concurrent} and {@code rate_limit}, still reject these calls. Their outcomes are reported to
+   * the agent, and they have no {@linkplain #withWait wait}.
    */
   public Service lifted() {
     return through(Gate.LIFTED);
@@ -120,20 +125,22 @@ public final class Service {
   }
 
   /**
-   * Returns this service for calls that wait up to this long for a permit, whatever would reject them. It overrides the client's
-   * wait. Zero or null turns waiting off, and more than a year counts as a year.
+   * Returns a handle for this service whose calls wait up to the given time for a permit instead of being rejected, whether by
+   * the breaker or by a limit such as {@code max_concurrent} or {@code rate_limit}. This overrides the client's wait. Zero or
+   * null turns waiting off, and more than a year counts as a year.
    *
-   * <p>Calls leave in order of arrival. Jobs, whose wait exceeds three seconds, have their own queue. A call gets the usual
-   * rejection or fallback when its time is up, when the client is closed, or if the client has 100,000 waiting calls. Its latency
-   * and the policy's timeout start after the wait.
+   * <p>Waiting calls proceed in order of arrival. Calls whose wait exceeds three seconds are jobs, and have their own queue. A
+   * call gets the usual rejection or fallback when its time is up, when the client is closed, or if the client has 100,000
+   * waiting calls. Its latency and the policy's timeout start after the wait.
    *
    * <p>A blocking call holds its thread, so it does not wait on an {@linkplain EventLoops event loop}. If the thread is
    * interrupted, {@code call} throws {@link InterruptedException}. The other methods throw {@code CancellationException}, and the
    * thread stays interrupted. Nothing is reported, and no fallback runs.
    *
-   * <p>{@code callAsync} and {@code acquireAsync} do not block, and completing their result ends the wait. Unless the client can
-   * allow it at once, the call starts on a thread of the library, which it must not block. It keeps its enclosing guards and
-   * context class loader. For other thread-local values, wrap the supplier or use {@link #callAsyncOnThisThread}.
+   * <p>{@code callAsync} and {@code acquireAsync} do not block, and completing or cancelling the returned future ends the wait.
+   * Unless the call is allowed at once, it starts on a thread of the library, and must not block that thread. The call keeps
+   * its enclosing guards and context class loader. For other thread-local values, wrap the supplier or use
+   * {@link #callAsyncOnThisThread}.
    *
    * @throws IllegalArgumentException if the wait is negative
    */
@@ -142,20 +149,22 @@ public final class Service {
   }
 
   /**
-   * Returns this service for calls that may run twice: reads, or writes with an idempotency key. A call that {@linkplain
-   * #choose(List, InstanceCall) chooses its instance} then gets at most one more attempt, on another instance. Other calls,
-   * routes and calls {@link #withoutBreaker} never repeat, nor does a call inside another repeatable one.
+   * Returns a handle for this service whose calls may run twice. Use it for reads, or for writes with an idempotency key. A
+   * call that {@linkplain #choose(List, InstanceCall) chooses its instance} then gets at most one more attempt, on another
+   * instance. Other calls are never repeated. Nor are routes, calls made through {@link #withoutBreaker}, and calls inside
+   * another repeatable call.
    *
-   * <p>A second attempt needs a closed breaker, a retry from the budget, and a worker and a permit without a wait. An ignored
-   * answer, throttling, {@code Retry-After} and a rejection are final. Unless the second attempt succeeds, the caller gets the
-   * first one's result or exception. The other result is closed if it, or a response's body, is {@link AutoCloseable}.
+   * <p>A second attempt is made only if the breaker is closed, the retry budget allows it, and a worker and a permit are
+   * available at once. A call is not repeated after an ignored answer, throttling, a {@code Retry-After} or a rejection. Unless
+   * the second attempt succeeds, the caller gets the first attempt's result or exception. The unused result is closed if it, or
+   * a response's body, is {@link AutoCloseable}.
    *
-   * <p>A blocking call repeats on its own thread, after a failure that is no timeout. An {@link Error} or an interruption of the
-   * second attempt is thrown.
+   * <p>A blocking call is repeated on the caller's thread, after a failure other than a timeout. If the second attempt throws
+   * an {@link Error} or is interrupted, the caller gets that exception.
    *
-   * <p>An asynchronous call also repeats after a timeout, or once it is late, and the loser's future is cancelled. The second
-   * attempt starts on a thread of the library, which it must not block. It keeps its enclosing guards, request scope and context
-   * class loader. For other thread-local values, wrap the function.
+   * <p>An asynchronous call is also repeated after a timeout, or as soon as it takes unusually long. The future of the attempt
+   * that loses the race is cancelled. The second attempt starts on a thread of the library, and must not block that thread. It
+   * keeps its enclosing guards, request scope and context class loader. For other thread-local values, wrap the function.
    */
   public Service repeatable() {
     return new Service(agent, name, isAsynchronous, gate, classifier, maxWaitNanos, choice, continued, true);
@@ -163,10 +172,12 @@ public final class Service {
 
   /**
    * States the size of the service's own pool, such as ten database connections, and returns this service. All of the client's
-   * names with the same first segment share that pool, and a slow one cannot take its last connections. Its further calls wait,
-   * and are rejected with the code {@code pool_full} only while another name answers. The client's workers still apply.
+   * names with the same first segment share that pool, and a slow name cannot take its last connections. Further calls to the
+   * slow name wait for a connection. They are rejected with the code {@code pool_full} only while another name in the pool is
+   * answering. The client's number of workers still applies.
    *
-   * <p>Unless the number of workers is set, the calls of platform threads are counted apart from all others.
+   * <p>Unless the number of workers is set, blocking calls on platform threads are counted separately from asynchronous calls
+   * and calls on virtual threads.
    *
    * @throws IllegalArgumentException unless the size is 1 to 1,000,000
    */
@@ -179,8 +190,8 @@ public final class Service {
   }
 
   /**
-   * Like {@link #withPool}, with the present size of a {@code DataSource} of HikariCP, Tomcat or DBCP 2. It may be inside
-   * Spring's {@code DelegatingDataSource}. No connection is opened.
+   * Like {@link #withPool}, with the present size of a {@code DataSource} of HikariCP, Tomcat or DBCP 2. The data source may be
+   * wrapped in Spring's {@code DelegatingDataSource}. No connection is opened.
    *
    * @throws IllegalArgumentException if the size cannot be read
    */
@@ -273,10 +284,13 @@ public final class Service {
   }
 
   /**
-   * Starts a call on this thread, and reports its outcome when it completes. The result fails with {@link
-   * RejectedException}, or at the policy's timeout. Cancelling or completing it does the same to the call's future.
-   * It never waits for a worker. {@code orTimeout} counts as a timeout; apply it inside the guard if a fallback should answer.
-   * With a {@linkplain #withWait wait}, the call may start later, on another thread.
+   * Starts a call on this thread, and reports its outcome when it completes. The returned future fails with
+   * {@link RejectedException} if the call is rejected, and with a {@code TimeoutException} at the policy's timeout. Cancelling
+   * or completing the returned future does the same to the call's own future.
+   *
+   * <p>This method never waits for a worker. A timeout from {@code orTimeout} counts as a timeout of the call. Apply it inside
+   * the supplier if a fallback should answer it. With a {@linkplain #withWait wait}, the call may start later, on another
+   * thread.
    */
   public <T> CompletableFuture<T> callAsync(Supplier<? extends CompletionStage<T>> call) {
     return maxWaitNanos == 0 ? callAsyncOnThisThread(call) : startAfterWait(call);
@@ -386,10 +400,10 @@ public final class Service {
   }
 
   /**
-   * Like {@link #execute(Action)}, but passes the call one of the instances. It prefers healthy ones, and those with fewer of
-   * this process's calls in flight. The call runs at most once unless it is {@link #repeatable}, and is rejected only if the
-   * service or every instance rejects it. After a failure, the next choice of this thread and that of the process prefer another
-   * instance.
+   * Like {@link #execute(Action)}, but passes the call one of the instances. It prefers healthy instances, and those with fewer
+   * of this process's calls in flight. The call runs at most once unless it is {@link #repeatable}, and is rejected only if the
+   * service or every instance rejects it. After a failure, both this thread's next call and the process's next call prefer
+   * another instance.
    *
    * <p>The list may differ between calls. Unless it is a {@code CopyOnWriteArrayList}, it must not change during this method.
    *
@@ -408,7 +422,7 @@ public final class Service {
 
   /**
    * Combines {@link #choose(List, InstanceCall)} and {@link #callAsync(Supplier)}. It never blocks an {@linkplain EventLoops
-   * event loop}: a call there that needs the agent's answer starts on a thread of the library.
+   * event loop}: if a call on an event loop needs the agent's answer, it starts on a thread of the library.
    */
   public <T> CompletableFuture<T> chooseAsync(List<String> instances, Function<String, ? extends CompletionStage<T>> call) {
     return startChosen(new Choice(this, instances, false), call);
@@ -421,8 +435,8 @@ public final class Service {
   }
 
   /**
-   * Like {@link #choose(List, InstanceCall)}, for a primary with backups. It takes the first instance that neither rejects the
-   * call nor clearly fails. Load, latency and a single failure do not matter.
+   * Like {@link #choose(List, InstanceCall)}, for a primary with backups. It chooses the first instance in the list that does
+   * not reject the call and is not clearly failing. Load, latency and a single failure do not affect the choice.
    */
   public <T, E extends Throwable> T chooseInOrder(List<String> instances, InstanceCall<T, E> call) throws E {
     return executeChosen(new Choice(this, instances, true), call);
@@ -479,8 +493,8 @@ public final class Service {
 
   /**
    * Returns a permit for one call, or throws {@link RejectedException}. The permit holds its worker until it is reported. A
-   * thread that is interrupted while it waits for a worker or for overdue calls gets a rejection, and stays interrupted.
-   * A {@linkplain #withWait wait} has its own rules.
+   * thread that is interrupted while it waits for a worker or for overdue calls gets a rejection, and stays interrupted. If the
+   * service has a wait, the rules of {@link #withWait} apply instead.
    */
   public Permit acquire() {
     Permit permit = awaitPermit();
@@ -500,8 +514,9 @@ public final class Service {
   }
 
   /**
-   * Like {@link #acquire}, but never blocks. The result is usually complete already. Otherwise a thread of the library
-   * completes it, so its continuations should not block. Cancelling it, or a timeout, ends the wait and returns the permit.
+   * Like {@link #acquire}, but never blocks. The returned future is usually complete already. Otherwise a thread of the library
+   * completes it, so its continuations should not block. Cancelling the future, or letting it time out, ends the wait and
+   * releases any permit that is granted later.
    */
   public CompletableFuture<Permit> acquireAsync() {
     return acquireInto(new CompletableFuture<>());
@@ -528,7 +543,10 @@ public final class Service {
     return result;
   }
 
-  /** Returns the route of one call that a load balancer makes without a guard. A guarded one has {@link Permit#route}. */
+  /**
+   * Returns a route with which a load balancer chooses the instances of one unguarded call. For a guarded call, use
+   * {@link Permit#route}.
+   */
   public Route route() {
     return new Route(this, null, false);
   }
@@ -538,7 +556,10 @@ public final class Service {
     return name;
   }
 
-  /** Returns the state of the breaker, without taking a permit. If this process does not know it, it waits for the agent. */
+  /**
+   * Returns the state of the breaker, without taking a permit. If this process does not know the state yet, this method waits
+   * for the agent.
+   */
   public State state() {
     // On a new connection, the first answer only shows whether the agent can be asked for a state.
     for (int asked = 0; asked < 2 && knownState() == State.UNKNOWN; asked++) {
@@ -567,23 +588,32 @@ public final class Service {
     return new OwnBreaker(this);
   }
 
-  /** Tells the agent that an application has chosen this name by itself. It raises a notice if another one does so too. */
+  /**
+   * Tells the agent that an application has chosen this service name on its own. The agent raises the notice
+   * {@code name_collision} if another application claims the same name.
+   */
   public void claim(String application) {
     // The agent accepts 200 bytes, and a character has up to three.
     agent.claim(this, Wire.text(application, application.getBytes(StandardCharsets.UTF_8).length > 200 ? 66 : 200));
   }
 
-  /** Returns a way to call with the policy's fallback. The decoder reads the JSON of a {@code default_value}. */
+  /**
+   * Returns an object that makes calls with the policy's fallback. {@code type} is the type of their results, and
+   * {@code decoder} converts the JSON of a {@code default_value} to a result.
+   */
   public <T> PolicyFallback<T> policyFallback(Class<? super T> type, Function<String, ? extends T> decoder) {
     return new PolicyFallback<>(this, type, decoder);
   }
 
-  /** Returns the rules for a retry library, with waits from 100 ms to 10 s. */
+  /** Returns the predicates and the wait function for a retry library, with waits from 100 ms to 10 s. */
   public Retries retries() {
     return retries(Duration.ofMillis(100), Duration.ofSeconds(10));
   }
 
-  /** Returns the rules for a retry library. A {@code Retry-After} beyond the longest wait ends the retries. */
+  /**
+   * Returns the predicates and the wait function for a retry library. A {@code Retry-After} beyond the longest wait ends the
+   * retries.
+   */
   public Retries retries(Duration firstWait, Duration longestWait) {
     return new Retries(this, firstWait, longestWait);
   }

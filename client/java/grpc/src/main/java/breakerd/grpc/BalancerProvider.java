@@ -5,8 +5,8 @@ import io.grpc.LoadBalancerProvider;
 
 /**
  * Registers the load balancing policy {@code breakerd}. It chooses among the ready endpoints as {@link breakerd.Service#choose}
- * does, and names each after its first address. A call counts once for its service, and each of its attempts for the weight of
- * its endpoint. Calls that do not pass a {@link GrpcBreaker} are balanced by round robin.
+ * does, and names each after its first address. A call counts once for its service, and each of its attempts counts towards the
+ * weight of the endpoint that received it. Calls that do not pass a {@link GrpcBreaker} are balanced by round robin.
  */
 public final class BalancerProvider extends LoadBalancerProvider {
   private static final int DEFAULT_PRIORITY = 5;

@@ -17,16 +17,19 @@ import java.util.concurrent.atomic.AtomicLong;
 import java.util.function.BiFunction;
 
 /**
- * Guards the calls of a channel, and marks the requests of a server. Pass it to {@code intercept} of either builder.
+ * Guards the calls of a channel, and marks the requests of a server. Pass it to the {@code intercept} method of the channel's
+ * or the server's builder.
  *
- * <p>On a channel, add it first, so that it runs last. It then sees the deadlines and retries of the other interceptors, and
- * they stay on the caller's thread. It never blocks. A deadline or a cancellation ends the wait for a permit. A rejection has
- * the status {@code UNAVAILABLE}, with the {@link breakerd.RejectedException} as its cause.
+ * <p>On a channel, add this interceptor first, so that it runs last. It then sees the deadlines and retries of the other
+ * interceptors, and those interceptors keep running on the caller's thread. This interceptor never blocks. A deadline or a
+ * cancellation ends the wait for a permit. A rejection has the status {@code UNAVAILABLE}, with the
+ * {@link breakerd.RejectedException} as its cause.
  *
- * <p>A stream may never end, so it is a success if it is still open a second after its headers, and its latency is the time
- * to them. The policy's timeout applies only to unary calls. A cancelled upload and an oversized message do not count.
+ * <p>A stream may never end, so it counts as a success if it is still open a second after its headers have arrived. Its latency
+ * is the time until the headers. The policy's timeout applies only to unary calls. A cancelled upload and an oversized message
+ * do not count.
  *
- * <p>On a server, each call has a {@link breakerd.RequestScope} until it ends. gRPC's {@code Context} carries that to gRPC
+ * <p>On a server, each call has a {@link breakerd.RequestScope} until it ends. gRPC's {@code Context} carries the scope to gRPC
  * calls on other threads. The agent learns which services the server handles, except health and reflection.
  */
 public final class GrpcBreaker implements ClientInterceptor, ServerInterceptor {
@@ -34,12 +37,18 @@ public final class GrpcBreaker implements ClientInterceptor, ServerInterceptor {
   private final BiFunction<Channel, MethodDescriptor<?, ?>, String> name;
   private final AtomicLong warnedMinute = new AtomicLong(Long.MIN_VALUE);
 
-  /** Names each call after its gRPC service, such as {@code shop.Payments}. For a wait, pass {@link BreakerClient#withWait}. */
+  /**
+   * Creates an interceptor that uses each call's gRPC service name, such as {@code shop.Payments}, as the service. To let calls
+   * wait for a permit, pass a client from {@link BreakerClient#withWait}.
+   */
   public GrpcBreaker(BreakerClient client) {
     this(client, (channel, method) -> serviceOf(method));
   }
 
-  /** Names the service of each outgoing call with a function. If that throws or returns null, the default applies. */
+  /**
+   * Creates an interceptor that gets the service name of each outgoing call from a function. If the function throws or returns
+   * null, the gRPC service name is used.
+   */
   public GrpcBreaker(BreakerClient client, BiFunction<Channel, MethodDescriptor<?, ?>, String> name) {
     this.client = Objects.requireNonNull(client);
     this.name = Objects.requireNonNull(name);

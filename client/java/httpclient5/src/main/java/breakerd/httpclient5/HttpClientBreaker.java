@@ -23,9 +23,9 @@ import org.apache.hc.core5.http.HttpHost;
 import org.apache.hc.core5.http.HttpRequest;
 
 /**
- * Guards the requests of Apache's classic HttpClient 5. A request, its redirects within the service and the client's own retries
- * are one call, which ends with its body. A rejection is an {@link HttpHostConnectException} whose cause is the
- * {@link RejectedException}.
+ * Guards the requests of Apache's classic HttpClient 5. A request, its redirects within the service and the client's own
+ * retries are one call, which ends when the response body ends. A rejection is an {@link HttpHostConnectException} whose cause
+ * is the {@link RejectedException}.
  */
 public final class HttpClientBreaker {
   private final BreakerClient client;
@@ -36,12 +36,15 @@ public final class HttpClientBreaker {
   /** Null without {@link #balance}. */
   private final HttpBalancer balancer;
 
-  /** Treats each host as a service, with its port unless that is the scheme's default. */
+  /** Creates a breaker that treats each host as a service. The name includes the port, unless that is the scheme's default. */
   public HttpClientBreaker(BreakerClient client) {
     this(client, null, null);
   }
 
-  /** Names the service of each request with a function. If that throws or returns null, the host is the service. */
+  /**
+   * Creates a breaker that gets the service name of each request from a function. If the function throws or returns null, the
+   * host is the service.
+   */
   public HttpClientBreaker(BreakerClient client, Function<HttpRequest, String> name) {
     this(client, name, null);
   }
@@ -52,21 +55,27 @@ public final class HttpClientBreaker {
     this.balancer = balancer;
   }
 
-  /** Returns a breaker that also retires bad connections. To avoid and test addresses, it needs its {@link #resolver} too. */
+  /**
+   * Returns a breaker that also retires bad connections. To let it also avoid sick addresses and test them again, give its
+   * {@link #resolver} to the connection manager.
+   */
   public HttpClientBreaker balance() {
     return new HttpClientBreaker(client, name, HttpBalancer.ofProcess());
   }
 
-  /** Returns a resolver for the connection manager. With {@link #balance}, it orders the given one's answers by weight. */
+  /**
+   * Returns a resolver for the connection manager. With {@link #balance}, it orders the addresses from the given resolver by
+   * weight. Otherwise the given resolver is returned unchanged.
+   */
   public DnsResolver resolver(DnsResolver resolver) {
     return balancer == null ? resolver : new OrderedResolver(balancer, resolver);
   }
 
   /**
-   * Adds the guard to a builder, and returns that. It replaces none of the builder's settings.
+   * Adds the guard to a builder, and returns the builder. This replaces none of the builder's settings.
    *
-   * <p>A caching client is guarded behind its cache, which answers without a permit and takes a rejection for a refused
-   * connection. Each request that passes the cache is then a call of its own, also a redirect or a retry.
+   * <p>In a caching client, the guard runs behind the cache. A cache hit therefore needs no permit, and the cache treats a
+   * rejection like a refused connection. Each request that the cache passes on is a separate call, even a redirect or a retry.
    */
   public HttpClientBuilder guard(HttpClientBuilder builder) {
     if (hasCache(builder)) {

@@ -12,10 +12,12 @@ import okhttp3.Response;
 
 /**
  * Guards the requests of an OkHttp client. A request, its redirects within the service and OkHttp's own retries are one call,
- * which ends with its body. A rejection is a {@link ConnectException} whose cause is the {@link RejectedException}.
+ * which ends when the response body ends. A rejection is a {@link ConnectException} whose cause is the
+ * {@link RejectedException}.
  *
- * <p>After a 401 or 407, the time and the exceptions of an {@code Authenticator} are not the service's. An enqueued call shares
- * the permit of a guard around {@code newCall}, unless a later copy of the client has another {@code EventListener}.
+ * <p>After a 401 or 407, the time spent in an {@code Authenticator} and the exceptions that it throws do not count against the
+ * service. If {@code newCall} runs inside a guard, the enqueued call shares that guard's permit, unless the guarded client was
+ * later copied with another {@code EventListener}.
  */
 public final class OkHttpBreaker {
   private final BreakerClient client;
@@ -33,12 +35,15 @@ public final class OkHttpBreaker {
     }
   }
 
-  /** Treats each host as a service, with its port unless that is the scheme's default. */
+  /** Creates a breaker that treats each host as a service. The name includes the port, unless that is the scheme's default. */
   public OkHttpBreaker(BreakerClient client) {
     this(client, null, false);
   }
 
-  /** Names the service of each request with a function. If that throws or returns null, the host is the service. */
+  /**
+   * Creates a breaker that gets the service name of each request from a function. If the function throws or returns null, the
+   * host is the service.
+   */
   public OkHttpBreaker(BreakerClient client, Function<Request, String> name) {
     this(client, name, false);
   }
@@ -50,16 +55,18 @@ public final class OkHttpBreaker {
   }
 
   /**
-   * Returns a breaker that also retires bad connections, orders the addresses of a name by weight, and tests avoided ones. That
-   * needs some private fields of OkHttp. If they differ or are hidden, the breaker logs that once, and only guards.
+   * Returns a breaker that also balances connections. It retires bad connections, orders the addresses of a host name by
+   * weight, and occasionally tests an address that it avoids. This needs access to some private fields of OkHttp. If those
+   * fields differ or are inaccessible, the breaker logs that once, and guards requests without balancing them.
    */
   public OkHttpBreaker balance() {
     return new OkHttpBreaker(client, name, Connections.areSupported());
   }
 
   /**
-   * Returns a guarded client with the same settings, pool and dispatcher. The guard runs inside its application interceptors, and
-   * replaces an earlier one with the same client and names.
+   * Returns a guarded client with the same settings, pool and dispatcher. The guard runs inside the client's application
+   * interceptors. It replaces an earlier guard with the same {@code BreakerClient} and naming function, unless only the earlier
+   * guard balances connections.
    */
   public OkHttpClient guard(OkHttpClient http) {
     Guard guard = new Guard(client, name, balances, http.cache() != null);

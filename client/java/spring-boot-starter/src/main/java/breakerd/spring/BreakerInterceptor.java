@@ -32,21 +32,22 @@ import org.springframework.http.client.ClientHttpRequestInterceptor;
 import org.springframework.http.client.ClientHttpResponse;
 
 /**
- * Guards the requests of a {@code RestClient} or {@code RestTemplate}. Pass its request factory to {@link #around}. A call
- * ends with its body, so a truncated response is a failure. A stream is a success unless it stalls, or the service's streams
- * keep breaking early.
+ * Guards the requests of a {@code RestClient} or {@code RestTemplate}. Pass its request factory to {@link #around}. A call ends
+ * when its response body ends, so a truncated response is a failure. A stream is a success unless it stalls, or the service's
+ * streams keep breaking early.
  *
- * <p>Use {@code requestInterceptor(breaker)} only for a breaker outside other interceptors. It guards the whole request, with the
- * retries of interceptors that were added later, and Spring then holds uploads in memory. In the {@code Bean} method of a
- * {@code LoadBalanced} builder, it runs before the load balancer, and has one breaker for all instances.
+ * <p>Use {@code requestInterceptor(breaker)} only if the breaker must run outside other interceptors. The breaker then guards
+ * the whole request, including the retries of interceptors that were added later, and Spring holds uploads in memory. If you
+ * add it in the {@code Bean} method of a {@code LoadBalanced} builder, it runs before the load balancer, so all instances share
+ * one breaker.
  *
  * <p>A call's latency leaves out the time between the application's reads. A response that is closed, interrupted or
- * garbage-collected before its end is a success, unless its body has stalled. So is one whose read timeout expires between two
- * reads. A quiet or unread body does not delay recovery. A timeout during a name lookup counts against the service.
+ * garbage-collected before its end is a success, unless its body has stalled. So is a response whose read timeout expires
+ * between two reads. A quiet or unread body does not delay recovery. A timeout during a name lookup counts against the service.
  *
- * <p>A request and its redirects are one call. With {@code around} directly on one of Spring's factories, a failure after a
- * redirect to another service is not counted. It does count with {@code requestInterceptor}, and if the client of the JDK, Jetty
- * or Reactor gets no response there.
+ * <p>A request and its redirects are one call. If {@code around} directly wraps one of Spring's factories, a failure after a
+ * redirect to another service is not counted. Such a failure does count with {@code requestInterceptor}. It also counts if the
+ * HTTP client is that of the JDK, Jetty or Reactor, and gets no response from the other service.
  */
 public final class BreakerInterceptor implements ClientHttpRequestInterceptor {
   private static final Pattern INVALID = Pattern.compile("(?i)invalid|illegal|restricted|unsupported|header");
@@ -58,12 +59,17 @@ public final class BreakerInterceptor implements ClientHttpRequestInterceptor {
   private final AtomicLong warnedMinute = new AtomicLong(Long.MIN_VALUE);
   private final AtomicBoolean warnedOfBuffering = new AtomicBoolean();
 
-  /** Treats each host as a service, with its port unless that is the scheme's default. */
+  /**
+   * Creates an interceptor that treats each host as a service. The name includes the port, unless that is the scheme's default.
+   */
   public BreakerInterceptor(BreakerClient client) {
     this(client, request -> hostName(request.getURI()));
   }
 
-  /** Names the service of each request with a function. If that throws or returns null, the host is the service. */
+  /**
+   * Creates an interceptor that gets the service name of each request from a function. If the function throws or returns null,
+   * the host is the service.
+   */
   public BreakerInterceptor(BreakerClient client, Function<HttpRequest, String> name) {
     this(client, name, false);
   }
@@ -75,21 +81,22 @@ public final class BreakerInterceptor implements ClientHttpRequestInterceptor {
   }
 
   /**
-   * Returns an interceptor that throws a {@link ConnectException} with the {@link RejectedException} as its cause. Spring wraps
-   * that in a {@code ResourceAccessException}, so the handlers and retry rules for a refused connection apply.
+   * Returns an interceptor that reports a rejection by throwing a {@link ConnectException} with the {@link RejectedException}
+   * as its cause. Spring wraps that in a {@code ResourceAccessException}, so the handlers and retry rules for a refused
+   * connection apply.
    *
    * <p>Listeners, {@code Retries} and enclosing guards still see a rejection. A fallback gets the {@code RejectedException}, or
-   * the client's exception if it takes only that. In a handler, {@link RejectedException#unwrap} finds the rejection. A
-   * {@link Guarded} method that is itself rejected always throws {@code RejectedException}.
+   * the HTTP client's exception if its parameter accepts only that type. In a handler, {@link RejectedException#unwrap} finds
+   * the rejection. A {@link Guarded} method that is itself rejected always throws {@code RejectedException}.
    */
   public BreakerInterceptor rejectAsConnectException() {
     return new BreakerInterceptor(client, name, true);
   }
 
   /**
-   * Returns an interceptor whose requests have this {@linkplain breakerd.Service#withWait wait} instead of the client's. The HTTP
-   * client's timeouts start after it, and a load balancer tries no other instance meanwhile. An interruption ends it with an
-   * {@link InterruptedIOException}.
+   * Returns an interceptor whose requests have this {@linkplain breakerd.Service#withWait wait} instead of the client's. The
+   * HTTP client's timeouts start after the wait, and a load balancer tries no other instance during it. An interruption ends
+   * the wait with an {@link InterruptedIOException}.
    */
   public BreakerInterceptor withWait(Duration wait) {
     return new BreakerInterceptor(client.withWait(wait), name, wrapsRejections);

@@ -8,12 +8,13 @@ import java.lang.annotation.RetentionPolicy;
 import java.lang.annotation.Target;
 
 /**
- * Treats each call of a bean's method as a call to a service. A method that returns a {@code CompletionStage} or a
- * {@code CompletableFuture} ends when that completes. Calls from within the same bean are not guarded. The method may
- * be declared by an interface, such as an HTTP client, a Feign client, a repository or a MyBatis mapper.
+ * Treats each call of a bean's method as a call to a service. If the method returns a {@code CompletionStage} or a
+ * {@code CompletableFuture}, the call ends when that future completes. Calls from within the same bean are not guarded. The
+ * method may be declared by an interface, such as an HTTP client, a Feign client, a repository or a MyBatis mapper.
  *
- * <p>A missing fallback stops the application at startup. So does a private, static or final method, and one that returns a
- * {@code Mono}, a {@code Flux} or a plain {@code Future}. A lazy bean is checked when it is created.
+ * <p>The application fails to start if the named fallback method does not exist. It also fails to start if the annotated method
+ * is private, static or final, or returns a {@code Mono}, a {@code Flux} or a plain {@code Future}. A lazy bean is checked when
+ * it is created.
  *
  * <p>With {@code breakerd.wait}, a call waits on its own thread even if the method returns a future, because transactions,
  * security and other advice depend on that thread. On an event loop, it does not wait.
@@ -43,12 +44,15 @@ public @interface Guarded {
    * optionally followed by an exception. Of several such methods, the one with the closest exception type is called.
    * In an interface, use a default method.
    *
-   * <p>It is called through the bean's proxy, so its own annotations apply, unless it is private, static or final, or its own
-   * fallbacks lead back to the method. In a {@code Transactional} class or interface, a fallback without annotations is also
-   * called directly, so that it answers while the database is down.
+   * <p>The fallback is called through the bean's proxy, so its own annotations apply. It is called directly instead if it is
+   * private, static or final, or if its own fallbacks lead back to the guarded method. In a {@code Transactional} class or
+   * interface, a fallback without annotations is also called directly, so that it can answer while the database is down.
    */
   String fallback() default "";
 
-  /** The application's own rule for the method's results and exceptions: a class with a constructor without parameters. */
+  /**
+   * The application's own rule for classifying the method's results and exceptions. The class needs a constructor without
+   * parameters.
+   */
   Class<? extends OutcomeClassifier> classify() default OutcomeClassifier.class;
 }

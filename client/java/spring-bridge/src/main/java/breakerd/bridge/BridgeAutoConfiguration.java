@@ -27,8 +27,8 @@ import org.springframework.core.env.Environment;
 /**
  * Connects resilience4j and Actuator to the agent.
  *
- * <p>It shares the starter's client, but does not depend on the starter. An application that injects all HTTP interceptors
- * would get the starter's too, and guard its calls twice.
+ * <p>The bridge shares the starter's client if there is one, but does not depend on the starter. With such a dependency, an
+ * application that injects all HTTP interceptors would also get the starter's interceptor, and guard its calls twice.
  */
 @AutoConfiguration(afterName = "breakerd.spring.BreakerAutoConfiguration")
 @Import({Resilience4jConfiguration.class, HealthConfiguration.class})

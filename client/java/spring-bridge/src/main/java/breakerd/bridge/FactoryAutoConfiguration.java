@@ -19,8 +19,9 @@ import reactor.core.publisher.Mono;
 /**
  * Provides Spring Cloud's circuit breaker factories if no other implementation does.
  *
- * <p>It follows resilience4j's configurations by its order, and must not name them. That would move them before Micrometer's,
- * and they would then set up neither traces nor meters.
+ * <p>This configuration runs after resilience4j's configurations because of its {@code AutoConfigureOrder}, and must not list
+ * them in {@code afterName}. Listing them would move them before Micrometer's configurations, and they would then set up
+ * neither traces nor meters.
  */
 @AutoConfigureOrder(Ordered.LOWEST_PRECEDENCE)
 @AutoConfiguration(
