@@ -207,7 +207,7 @@ class Uploads(AiohttpStage):
         await (await http.post("200", data=source(), headers={"Content-Length": "0"})).read()
         self.assertEqual((watched, report.call_args.args[2][:2]), ([0], (SUCCESS, None)))
 
-    async def test_what_a_source_can_cause_does_not_count(self):
+    async def test_upload_source_errors_are_not_counted(self):
         for source in (
             self.source(ConnectionResetError("the relayed client has left")),
             self.source(aiohttp.SocketTimeoutError()),

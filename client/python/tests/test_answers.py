@@ -141,7 +141,7 @@ class Answers(unittest.TestCase):
         self.assertRaises(BrokeOffError, asyncio.run, enter_later(self.service.call(asynccontextmanager(pieces_later), True)))
         self.assertEqual(self.outcomes(), [(FAILURE, "broke_off_error")])
 
-    def test_what_the_caller_gets_is_what_the_function_returned(self) -> None:
+    def test_guard_preserves_the_type_of_the_result(self) -> None:
         generator = self.service.call(pieces, False)
         self.assertTrue(inspect.isgenerator(generator))
         request = self.service.call(Request, False)
@@ -174,7 +174,7 @@ class Answers(unittest.TestCase):
         self.assertEqual((over.exception.value, heard[0], type(heard[1])), ("over", "more", BrokeOffError))
         self.assertEqual(self.outcomes(), [(SUCCESS, None)])
 
-    def test_whoever_leaves_early_has_got_what_he_wanted(self) -> None:
+    def test_iteration_left_early_counts_as_success(self) -> None:
         async def first(answer: AsyncIterator[int]) -> int:
             async for piece in answer:
                 await answer.aclose()  # type: ignore[attr-defined]

@@ -11,7 +11,7 @@ import breakerd
 class Best(unittest.TestCase):
     """Functions with different success rates."""
 
-    def test_who_answers_is_called_first_and_who_comes_back_is_found_again(self) -> None:
+    def test_healthy_function_is_preferred_also_after_recovery(self) -> None:
         calls = {"a": 0, "b": 0}
         down = "a"
 
@@ -28,7 +28,7 @@ class Best(unittest.TestCase):
         self.assertEqual({best() for _ in range(500)}, {"a"})
         self.assertLess(calls["b"], 700)
 
-    def test_what_is_refused_says_nothing_and_the_last_error_is_raised(self) -> None:
+    def test_rejection_is_not_recorded_and_last_error_is_raised(self) -> None:
         def refused() -> None:
             raise breakerd.Rejected("payments", "open", "its calls fail", "own", None)
 

@@ -113,7 +113,7 @@ class Calls(Stage):
         slow.success()
         self.assertEqual(agent.counted("payments", first + 2)["window"]["slow"], 1)
 
-    def test_what_says_nothing_is_not_told(self) -> None:
+    def test_ignored_dropped_and_interrupted_calls_are_not_counted(self) -> None:
         agent = self.agent()
         client = self.client(agent)
         service = client.service("payments")

@@ -63,7 +63,7 @@ class Honouring(Stage):
                 wait_for("a rejection", lambda service=service: not succeeds(service.call, work, False))
 
     @mock.patch("breakerd.link.session.SLOTS_SINCE", 2**16)
-    def test_a_call_beyond_the_limit_of_an_older_agent_is_reported_and_not_retried(self):
+    def test_call_beyond_older_agents_limit_is_reported_without_retry(self):
         agent = self.agent(COUNTING + ", max_concurrent: 1")
         client, other = self.client(agent), self.client(agent)
         service, failing = client.service("database"), mock.Mock(side_effect=ConnectionResetError)

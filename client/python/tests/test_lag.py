@@ -37,7 +37,7 @@ class Meter(unittest.TestCase):
         self.assertEqual((self.after(0.1, thread_delay=0.09), self.meter.is_measuring()), (0.09, True))
         self.assertEqual((self.after(1.1), self.meter.is_measuring()), (0, False))
 
-    def test_a_slow_turn_of_the_callers_event_loop_is_reported_while_it_lasts_and_at_its_end(self):
+    def test_event_loop_stall_is_reported_during_and_after(self):
         self.meter.note_caller()
         self.assertEqual([self.after(0.15) for _ in range(6)], [0, 0, 0.3, 0, 0.3, 0])
         [callback] = self.loop.queued

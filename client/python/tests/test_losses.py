@@ -79,7 +79,7 @@ class Losses(Stage):
         talk.tell_at_once("payments")
         self.assertFalse(talk.is_over)
 
-    def test_a_page_is_left_if_the_agent_is_lost_while_it_confirms_a_run_of_failures(self):
+    def test_agent_lost_while_confirming_failures_leaves_calls_unguarded(self):
         agent = self.agent()
         service = self.client(agent, deadline=1.5).service("payments")
         wait_for("calls by the page", lambda: service.acquire().guarded and service.placed)
@@ -147,7 +147,7 @@ class Losses(Stage):
         window = agent.counted("payments", 11)["window"]
         self.assertEqual((window["total"], window["failed"]), (11, 1))
 
-    def test_whatever_an_agent_says_calls_go_on(self) -> None:
+    def test_calls_continue_after_malformed_agent_answers(self) -> None:
         welcome = b"BRKD\6\0\0\0"
         answers = [
             b"",

@@ -238,7 +238,7 @@ class Outcomes(unittest.TestCase):
             }
         )
 
-    def test_what_ends_the_caller_is_for_the_agent_to_judge(self) -> None:
+    def test_cancellations_and_exits_are_not_classified_as_failures(self) -> None:
         self.check(
             {
                 concurrent.futures.CancelledError(): (ABANDONED, None, SERVICE),

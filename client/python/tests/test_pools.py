@@ -144,7 +144,7 @@ class Pools(Stage):
         client.ask = hold_and_close
         self.assertEqual(client.service("pay").call(str, "sent"), "sent")
 
-    def test_a_process_decides_alone_below_half_of_its_part_and_the_agent_counts_all_calls(self) -> None:
+    def test_process_under_half_full_decides_locally_and_reports_calls(self) -> None:
         def shown() -> list[int]:
             return [use["held"] for use in agent.service("pay")["workers"]]
 

@@ -108,7 +108,7 @@ class Others(TwoPods, PodStage):
         self.fake.service("pay").choose(["a", "b"], lambda _: self.get(http, 500), repeatable=True)
         self.assertEqual(len(self.requests), 2)
 
-    def test_a_body_must_be_marked_and_in_memory_and_an_upgrade_is_never_repeated(self):
+    def test_unmarked_bodies_streams_and_upgrades_are_not_repeated(self):
         bodies = []
         http = self.mocked(lambda request: bodies.append(request.content) or httpx.Response(500))
         with breakerd.repeatable():

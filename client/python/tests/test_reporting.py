@@ -63,7 +63,7 @@ class Thread(Stage):
         self.assertEqual({tally.path for tally in visited}, {NAMES[7]})
 
     @mock.patch.object(session, "WATCH_INTERVAL", 3_600)
-    def test_a_hang_a_dropped_permit_and_a_rejection_are_reported_after_a_quiet_time(self):
+    def test_idle_client_reports_hang_dropped_permit_and_rejection(self):
         self.by_page(service := self.caller.service("pay"))
         self.settle()
         permit = service.acquire()

@@ -241,7 +241,7 @@ class ScopeCounts(Stage):
             wait_for("an empty pool", lambda: shown() == [0, 0])
         self.assert_empty(request)
 
-    def test_a_stated_pool_counts_the_connections_of_a_request_and_the_reserve_its_worker(self) -> None:
+    def test_parallel_calls_take_several_connections_but_one_worker(self) -> None:
         async def run() -> None:
             tasks = [task for request in requests for task in request.start(orders, 3)]
             await asyncio.sleep(0)

@@ -185,7 +185,7 @@ class ChoiceTest {
 
   @ParameterizedTest
   @ValueSource(ints = {6, 7})
-  void theFirstChoiceTestsAnInstanceThatIsOutAndTellsAnAgentThatKnowsIt(int revision) throws IOException {
+  void firstChoiceTestsAvoidedInstanceAndReportsItIfSupported(int revision) throws IOException {
     Service pay = connect(revision, "out pay a\ntest pay a\ntest pay b\nweights pay 0 0 0");
     assertEquals(List.of("a", "b", "b"), Stream.generate(() -> pay.choose(BOTH, entry -> entry)).limit(3).toList());
     client.flush();
