@@ -69,11 +69,11 @@ use_cargo_tool() {
 
 # Installs the programs that Debian lacks from conda-forge, into $target/conda.
 install_conda_programs() {
-  [ ! -x "$target/conda/bin/golangci-lint" ] || return 0
-  command -v micromamba >/dev/null || fail "micromamba is required, to install cargo-deny, golangci-lint and Python 3.10"
+  [[ ! -x $target/conda/bin/golangci-lint || ! -x $target/conda/bin/actionlint ]] || return 0
+  command -v micromamba >/dev/null || fail "micromamba is required, to install actionlint, cargo-deny, golangci-lint and Python 3.10"
   rm -rf "$target/conda"
   step micromamba create --quiet --yes --prefix "$target/conda" --channel conda-forge \
-    cargo-deny=0.19 golangci-lint=2.12 python=3.10 pip
+    actionlint=1.7 cargo-deny=0.19 golangci-lint=2.12 python=3.10 pip
 }
 
 # Puts Kubernetes' control plane, kubectl and helm from conda-forge on the PATH.
