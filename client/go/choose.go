@@ -6,29 +6,30 @@ import (
 	"time"
 )
 
-// ErrNoInstances is the error of a choice from an empty list. It does not count against the service.
+// ErrNoInstances is returned when the list of instances to choose from is empty. It does not count against the service.
 var ErrNoInstances = WithOutcome(errors.New("breakerd: the list of instances is empty"), Outcome{Result: Cancelled})
 
-// Choose is like [Do], but passes call one of the service's instances, such as "10.0.0.5:8080" or a URL. It prefers those
-// that the cluster finds healthy, and those with few calls of this process in flight. It skips an instance whose own
-// breaker rejects calls, and is rejected only if all do, or the service does. A broken instance gets only the single calls
-// that test it. The list may differ between calls.
+// Choose is like [Do], but also selects one of the service's instances, such as "10.0.0.5:8080" or a URL, and passes it
+// to call. It prefers instances that the cluster finds healthy, and those to which this process has few calls in
+// flight. It skips an instance whose own breaker rejects calls. The call is rejected only if the service's breaker
+// rejects it, or the breakers of all instances do. A broken instance gets no ordinary calls, only an occasional one
+// that tests whether it has recovered. The list may differ between calls.
 //
-// It runs call at most once, unless the service is [Service.Repeatable]. After a failure, another instance is preferred by
-// the next choice with the same context, by the next one of the client, and by a retry after [Retries.Wait]. For a
-// fallback, call Choose inside [DoWithFallback] or [DoWithPolicy].
+// Choose runs call at most once, unless the service handle comes from [Service.Repeatable]. After an instance has
+// failed, these choices prefer another one: the next choice with the same context, the client's next choice, and a
+// retry after [Retries.Wait]. For a fallback, call Choose inside [DoWithFallback] or [DoWithPolicy].
 //
-// The agent sees an instance without its scheme, credentials and query. Without an agent, or with one that has no
-// weights, an instance is skipped after five failures in a row, except for one call every 5 s.
+// An instance is reported to the agent without its scheme, credentials and query. If there is no agent, or the agent
+// provides no weights, an instance is skipped after five consecutive failures, except for one call every 5 s.
 func Choose[T any](
 	ctx context.Context, service *Service, instances []string, call func(ctx context.Context, instance string) (T, error),
 ) (T, error) {
 	return guardChoice(ctx, &choice{caller: ctx, service: service, offered: instances, mayTest: true}, call)
 }
 
-// ChooseInOrder is like [Choose] for a primary with backups. It takes the first instance that neither rejects calls nor
-// keeps failing. Load, latency and single failures do not matter. A failing instance still gets a few calls, so that its
-// recovery is noticed.
+// ChooseInOrder is like [Choose], but for a primary with backups. It takes the first instance in the list that neither
+// rejects calls nor keeps failing. Load, latency and single failures do not affect the choice. A failing instance still
+// gets a few calls, so that its recovery is noticed.
 func ChooseInOrder[T any](
 	ctx context.Context, service *Service, instances []string, call func(ctx context.Context, instance string) (T, error),
 ) (T, error) {

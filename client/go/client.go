@@ -17,24 +17,28 @@ import (
 type Options struct {
 	// Socket is the path of the agent's socket. The default is $BREAKERD_SOCKET, or else the standard locations.
 	Socket string
-	// Deadline is how long the agent may be silent while a call waits for its answer. The default is 250 ms.
+	// Deadline is how long the agent may be silent while a call waits for the agent's decision. The default is 250 ms.
 	Deadline time.Duration
-	// ServiceName is the name under which others call this process. The default is $OTEL_SERVICE_NAME.
+	// ServiceName is the service name under which other programs call this process. The default is $OTEL_SERVICE_NAME.
 	ServiceName string
-	// Logger receives the loss and the return of the agent, and invalid names and outcomes. The default is [slog.Default].
+	// Logger receives a message when the agent becomes unavailable or returns, and about invalid names and outcomes.
+	// The default is [slog.Default].
 	Logger *slog.Logger
-	// Namespace separates this client's services from those of the same name elsewhere. The default is $BREAKERD_NAMESPACE.
-	// With an invalid one, the client logs the reason and allows all calls.
+	// Namespace separates this client's services from services of the same name in other namespaces. The default is
+	// $BREAKERD_NAMESPACE. If the namespace is invalid, the client logs the reason and allows all calls.
 	Namespace string
 	// LocalBreaker decides calls while no agent answers. With nil, those calls are allowed.
 	LocalBreaker *LocalBreaker
-	// Workers is the number of requests that the program serves at once, such as its threads, up to 1,000,000. Slow calls
-	// cannot take the last ones. The calls of one request scope hold one worker. A connection pool belongs in
-	// [Service.WithPool]. Each client has a pool of its own. The default is $BREAKERD_WORKERS. Without a size, the pool has
-	// 10,000 workers and the agent limits hangs. An invalid size is logged and ignored.
+	// Workers is the size of the program's worker pool: the number of requests that it serves at once, such as its
+	// threads, up to 1,000,000. The client keeps a reserve of these workers free of slow calls. All calls of one
+	// request scope hold one worker together. Each client counts its workers separately. State the size of a connection
+	// pool with [Service.WithPool] instead.
 	//
-	// A call without room waits briefly, and may be rejected with the code "pool_full". If its context ends first, it
-	// returns the context's error.
+	// The default is $BREAKERD_WORKERS. Without a size, the pool has 10,000 workers, and the agent limits the calls to
+	// a service that hangs. An invalid size is logged and ignored.
+	//
+	// A call for which the pool has no room waits briefly, and may then be rejected with the code "pool_full". If its
+	// context ends first, it returns the context's error.
 	Workers int
 }
 
@@ -44,7 +48,7 @@ type Client struct {
 	wait  time.Duration
 }
 
-// Counters are the totals of what went wrong between a client and its agent.
+// Counters holds the numbers of calls that were affected by problems between a client and its agent.
 type Counters struct {
 	// Unguarded counts the calls that were allowed without a decision of the agent.
 	Unguarded int64
@@ -97,8 +101,8 @@ func (c *Client) Service(name string) *Service {
 	return &Service{agent: c.agent, name: wireName(name), wait: c.wait}
 }
 
-// ServiceNamedBy is for adapters that take a name from the application's callback. If name panics, it logs that and uses
-// defaultName.
+// ServiceNamedBy returns the service with the name that the function name returns. It is for adapters that let the
+// application name a service in a callback. If name panics, ServiceNamedBy logs the panic and uses defaultName.
 func (c *Client) ServiceNamedBy(name func() string, defaultName string) (service *Service) {
 	defer func() {
 		if reason := recover(); reason != nil {
@@ -109,15 +113,16 @@ func (c *Client) ServiceNamedBy(name func() string, defaultName string) (service
 	return c.Service(name())
 }
 
-// Flush waits until the agent has counted all outcomes so far, so that they decide the next call. It returns false if
-// the agent is unavailable.
+// Flush waits until the agent has counted all outcomes so far, so that the decision on the next call takes them into
+// account. It returns false if the agent is unavailable.
 func (c *Client) Flush() bool {
 	c.agent.openRedirects().settle(everyRedirect)
 	return c.agent.flush()
 }
 
-// Close rejects the calls that use their [Service.WithWait], sends the remaining outcomes and disconnects. Other calls
-// continue as without an agent. So do later ones, which do not wait for a permit.
+// Close rejects the calls that are waiting for a permit under [Service.WithWait], sends the remaining outcomes and
+// disconnects. Other calls continue as if there were no agent. The same applies to calls that begin after Close, and
+// these do not wait for a permit.
 func (c *Client) Close() {
 	c.agent.openRedirects().settle(everyRedirect)
 	c.agent.close()
@@ -128,7 +133,8 @@ func (c *Client) Counters() Counters {
 	return c.agent.counters()
 }
 
-// Service is something that the program calls. It is safe for concurrent use.
+// Service is a handle for a dependency that the program calls, such as an API or a database. It is safe for concurrent
+// use.
 type Service struct {
 	agent agent
 	name  string
@@ -147,17 +153,19 @@ func (s *Service) accepts(outcome Outcome) bool {
 	return isValid
 }
 
-// RejectedError is the error of a call that was not made. That of a [Transport] wraps a refused connection.
+// RejectedError is the error of a call that was rejected, and therefore never sent. If it comes from a [Transport], it
+// wraps the error of a refused connection.
 type RejectedError struct {
 	// Service is the service whose breaker rejected the call: the one called, or an ancestor.
 	Service string
 	// State is the state of that breaker, such as "open", "half_open" or "ramping".
 	State string
-	// Code identifies the reason, such as "failure_rate".
+	// Code identifies the reason, such as "failure_rate" or "rate_limited".
 	Code string
-	// Reason describes it for people.
+	// Reason is a human-readable description of the reason.
 	Reason string
-	// Evidence is "own", "operator", "cluster" or "hearsay".
+	// Evidence says what the rejection is based on: "own" for this host's calls, "cluster" for the calls of this host
+	// and its peers, "hearsay" for the peers' reports alone, or "operator" for an override or a drill.
 	Evidence string
 	// RetryAfter is the time until the call may be retried. It is zero if unknown.
 	RetryAfter time.Duration
@@ -165,7 +173,7 @@ type RejectedError struct {
 	cause error
 }
 
-// Unwrap returns the client's own error for a refused connection, or nil if the call was not made through a [Transport].
+// Unwrap returns the [*net.OpError] of a refused connection if a [Transport] rejected the call, and otherwise nil.
 func (e *RejectedError) Unwrap() error {
 	return e.cause
 }

@@ -14,28 +14,32 @@ import (
 
 // Do runs call unless the service's breaker rejects it, and reports the outcome. A rejection is a [*RejectedError].
 //
-// An error is classified by [OutcomeOfError], and an [*http.Response] by its status. The context of call ends at the
-// policy's timeout, unless call has returned by then. Pass it on, so that nested guards share this call's permit
-// and worker. Rows, transactions, bodies and streams stay usable after call has returned, and for results of such types
-// the context's Deadline does not show the policy's timeout.
+// An error is classified by [OutcomeOfError], and an [*http.Response] by its status.
 //
-// A trip or a limit neither rejects nor delays an inner guard for the same service or a parent, unless it runs beside
-// another. That ends once ten calls in a row that would have been rejected have failed.
+// The context that call receives ends at the policy's timeout, unless call has returned by then. Pass that context on,
+// so that nested guards share this call's permit and worker. Rows, transactions, bodies and streams stay usable after
+// call has returned. For results of such types, the context's Deadline does not show the policy's timeout.
 //
-// If the context ends during the call, a driver's own error for that counts as the context's. If it had ended before,
-// the call is not counted. A panic is a failure. [http.ErrAbortHandler] is not counted, as an error or as a panic,
-// unless the context has ended.
+// A nested guard for the same service or a parent is neither rejected nor delayed by a trip or a limit, so that a
+// transaction can still be rolled back. This exemption does not apply to a nested guard that runs in parallel with
+// another, or to a breaker that is forced open. It ends after ten consecutive failures of calls that would otherwise
+// have been rejected.
+//
+// If the context ends during the call, and a driver reports that with an error of its own, the call counts as if it had
+// returned the context's error. If the context had already ended before the call, the call is not counted. A panic is a
+// failure. [http.ErrAbortHandler] is not counted, as an error or as a panic, unless the context has ended.
 func Do[T any](ctx context.Context, service *Service, call func(context.Context) (T, error)) (T, error) {
 	var outcome ended
 	return guard(ctx, service, nil, call, &outcome)
 }
 
-// DoWithFallback is like [Do], but returns the result of fallback if the call is rejected, fails, or is cancelled by its
-// own timer. Errors that do not count against the service, such as a 404, a duplicate key or the cancellation of ctx, are
-// returned as they are.
+// DoWithFallback is like [Do], but returns the result of fallback if the call is rejected, fails, or is cancelled by a
+// timer inside call. Errors that do not count against the service, such as a 404, a duplicate key or the cancellation
+// of ctx, are returned as they are.
 //
-// A cancellation inside call is taken for its own timer after 50 ms. With lib/pq, a query that ends at a deadline set
-// inside call is such a cancellation: it counts as abandoned, and the fallback runs.
+// If call ends with a cancellation after 50 ms or more, although ctx has not ended, the cause is assumed to be such a
+// timer. The call then counts as abandoned, and the fallback runs. With lib/pq, this also applies to a query that ends
+// at a deadline set inside call.
 func DoWithFallback[T any](
 	ctx context.Context, service *Service, call func(context.Context) (T, error), fallback func(error) (T, error),
 ) (T, error) {

@@ -13,31 +13,37 @@ import (
 	"syscall"
 )
 
-// OutcomeOfError classifies an error by the errors that it wraps. Nil is a success.
+// OutcomeOfError classifies an error by the errors that it wraps:
+//   - Nil is a success.
+//   - Another guard's rejection is not counted.
+//   - An error with a gRPC status, or with a method StatusCode or HTTPStatusCode, counts as that status.
+//   - The answers of a healthy database, such as a duplicate key or no rows, are ignored.
+//   - An exceeded deadline is a timeout, and so is an error whose Timeout method returns true.
+//   - A cancelled context counts as abandoned.
+//   - A throttling code of AWS counts as throttled.
+//   - A failed name lookup, a missing route and a lack of sockets are failures on this host only.
+//   - Among joined errors, a failure takes precedence over the other outcomes.
+//   - Anything else is a failure.
 //
-// Another guard's rejection is not counted. An error with a gRPC status, or with a method StatusCode or HTTPStatusCode,
-// counts as that status. The answers of a healthy database, such as a duplicate key or no rows, are ignored. An exceeded
-// deadline is a timeout, and a cancelled context abandons the call. Of joined errors, a failure outweighs the others.
-// An error whose Timeout method returns true is a timeout too, and a throttling code of AWS is throttled. A failed name
-// lookup, a missing route and a lack of sockets are failures of this host alone. Anything else is a failure.
+// A policy's exceptions and ignore lists match the type names of an error and of the errors that it wraps, such as
+// PgError. They cannot match an unrecognized error whose types all come from errors, fmt, net/url or net/http. Such an
+// error therefore always counts as a failure, unless [WithOutcome] gives it a Kind.
 //
-// A policy's exceptions and ignore lists match the types of an error and of those that it wraps, such as PgError. An
-// unrecognized error whose types all come from errors, fmt, net/url or net/http has no name, so it always counts,
-// unless [WithOutcome] gives it a Kind.
-//
-// The errors of database/sql, pgx, lib/pq, MySQL, SQLite, GORM, MongoDB and go-redis also have kinds that a policy can list:
+// The errors of database/sql, pgx, lib/pq, MySQL, SQLite, GORM, MongoDB and go-redis also have kinds that a policy can
+// list:
 //   - sql_23505, mysql_1062, sqlite_19, mongo_91 or redis_oom, for example: the server's code
 //   - no_rows: a missing row or key
-//   - pool_timeout: a full connection pool; those of database/sql and pgx give a plain timeout
+//   - pool_timeout: a full connection pool; the pools of database/sql and pgx give a plain timeout instead
 //   - no_credentials: missing credentials in the SDKs of AWS, Google and Azure
 //   - conflict or db_conflict: a failed WATCH
 //   - constraint or db_conflict: a constraint violation of MongoDB, or one that GORM has translated
 //   - misuse or db_misuse: a wrong argument or Scan, or a finished transaction
 //
-// Most errors of the last two kinds, and invalid HTTP or gRPC requests, have no type and are recognized by their texts.
-// That guess is deprecated, and WithOutcome replaces it. A text that any program might use, such as GORM's "invalid
-// field", is a failure. So are the errors of strconv and time, because a failing service can cause them. go-redis
-// returns those from Int and Time, so convert its replies outside the guard, or ignore NumError and ParseError.
+// Most errors of the last two kinds, and invalid HTTP or gRPC requests, have no type of their own and are recognized by
+// their messages. Recognition by message is deprecated, so use WithOutcome for them. A message that any program might
+// use, such as GORM's "invalid field", is a failure. The errors of strconv and time are failures too, because a failing
+// service can cause them. go-redis returns such errors from Int and Time, so convert its replies outside the guard, or
+// add NumError and ParseError to the policy's ignore list.
 func OutcomeOfError(err error) (outcome Outcome) {
 	if err == nil {
 		return Outcome{Result: Success}

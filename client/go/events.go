@@ -12,16 +12,18 @@ import (
 type Event struct {
 	// Service is the name of the service, as this process calls it.
 	Service string
-	// From and To are empty for a rejection.
+	// From and To are the states before and after a change. They are empty for a rejection.
 	From, To State
-	// Rejection is nil for a change.
+	// Rejection is the error of the rejected call. It is nil for a state change.
 	Rejection *RejectedError
 }
 
-// Listen adds a listener, and returns a function that removes it. A rejection arrives in the caller's goroutine, with its
-// context. Changes of the services in use arrive in order, in another goroutine. A listener's panic is only logged.
+// Listen adds a listener for rejections and state changes, and returns a function that removes it. A rejection is
+// delivered in the goroutine of the rejected call, with that call's context. State changes of the services in use are
+// delivered in order, in another goroutine. If a listener panics, the panic is logged and has no other effect.
 //
-// A listener must be safe for concurrent use. It follows a closed service for an hour after its last use.
+// A listener must be safe for concurrent use. A service whose breaker is closed counts as in use for an hour after its
+// last use.
 func (c *Client) Listen(receive func(context.Context, Event)) (remove func()) {
 	all, added := c.agent.events(), &listener{receive: receive, warn: c.agent.warn}
 	all.mutex.Lock()

@@ -15,7 +15,8 @@ import (
 // Fake is a test double: a client without an agent, whose breakers the test controls. Every change applies to the very
 // next call. Pass its Client to the code under test.
 //
-// With a name that the agent would not guard, a call returns an error, and a method that changes a breaker panics.
+// If a service's name is invalid, so that a real agent would not guard it, a call to that service returns an error, and
+// a method that changes its breaker panics.
 type Fake struct {
 	*Client
 	agent *fakeAgent

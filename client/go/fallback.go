@@ -11,17 +11,17 @@ import (
 	"example.com/breakerd/internal/cache"
 )
 
-// Fallback is a call's part of the policy's fallback.
+// Fallback holds the settings that one call of [DoWithPolicy] needs to use the policy's fallback.
 type Fallback[T any] struct {
 	// Key identifies the result among the service's results of type T. It must contain all that the result depends on,
 	// such as the operation and the user.
 	Key string
 	// Func provides the result if the policy has none. It is optional.
 	Func func(error) (T, error)
-	// Size returns the bytes of a result. The default adds up its strings, numbers, elements and fields.
+	// Size returns the size of a result in bytes. The default adds up its strings, numbers, elements and fields.
 	Size func(T) int
-	// Clone copies a result into and out of the cache. The default is a deep copy, which shares unexported fields, and
-	// pointers to structs that have any.
+	// Clone copies a result into and out of the cache. The default is a deep copy, except that unexported fields, and
+	// pointers to structs with unexported fields, are shared with the original.
 	Clone func(T) T
 }
 
@@ -44,10 +44,12 @@ const (
 	SourceFunc    Source = "function" // The fallback's Func.
 )
 
-// DoWithPolicy is like [DoWithFallback], but the fallback of the service's policy answers first: with the last good result
-// for the key, or with a default value. If there is no answer, it returns the call's own result and error.
+// DoWithPolicy is like [DoWithFallback], but first tries the fallback that the service's policy configures: the last
+// successful result for the key, or a default value. If the policy has no answer, the fallback's Func runs. Without a
+// Func, DoWithPolicy returns the call's own result and error.
 //
-// If call returns no error although an inner guard of the service has failed, the policy answers too, but Func does not run.
+// The policy's fallback also applies if call returns no error although a nested guard of the service has failed. Func
+// does not run in that case.
 func DoWithPolicy[T any](
 	ctx context.Context, service *Service, fallback Fallback[T], call func(context.Context) (T, error),
 ) (Answer[T], error) {

@@ -10,7 +10,8 @@ import (
 type LocalBreaker struct {
 	// Failures is how many consecutive failures or timeouts open a service's breaker. The default is 5.
 	Failures int
-	// Wait is how long it then rejects calls, before it allows one probe. The default is 5 s, and the maximum a day.
+	// Wait is how long an open breaker rejects calls before it allows one probe. The default is 5 s, and the maximum a
+	// day.
 	Wait time.Duration
 }
 

@@ -8,17 +8,18 @@ import (
 	"time"
 )
 
-// Permit allows one call. Report its outcome, on every path.
+// Permit is the permission to make one call. Report the call's outcome on every code path.
 //
-// A permit that is acquired with the context of a related one borrows its grant, so that the call takes one probe or
-// slot and counts once. The borrower reports a failure at once. It hands any other outcome back, because the lender
-// may still find that the call has failed.
-//
-// Use a permit for a call that does not fit into [Do], and apply [Permit.Timeout] yourself. For a stream, also use
+// Use a permit for a call that does not fit into [Do], and enforce [Permit.Timeout] yourself. For a stream, also use
 // [Permit.ExpectStream], [Permit.Responded] and [Permit.Established].
 //
-// A permit that is dropped without a report ends as [Cancelled] when it is garbage collected. That never happens if the
-// context given to [Service.Acquire] refers to it.
+// Permits can be nested. If you acquire one with the context of an outer permit for the same service, a parent or an
+// endpoint, it shares the outer permit. The call then takes only one probe or one slot of max_concurrent, and counts
+// once. The inner permit reports a failure at once. It passes any other outcome to the outer permit, whose holder may
+// still find that the call has failed.
+//
+// A permit that is dropped without a report ends as [Cancelled] when it is garbage collected. It is never collected if
+// the context given to [Service.Acquire] refers to it.
 type Permit struct {
 	state *permitState
 	watch atomic.Pointer[dropWatch] // Nil after the report.
@@ -81,7 +82,8 @@ func (p *Permit) Report(outcome Outcome) {
 	p.stopWatch()
 }
 
-// ReportError is like [Permit.Report] with the result of [OutcomeOfError], but lets a policy count an ignored status.
+// ReportError is like [Permit.Report] with the result of [OutcomeOfError]. It also reports the error's HTTP or gRPC
+// status if that is ignored by default, so that a policy's exceptions can count it as a failure.
 func (p *Permit) ReportError(err error) {
 	if outcome := OutcomeOfError(err); outcome.Result != Success || !p.state.endPlainSuccess() {
 		p.state.end(ended{Outcome: outcome, status: ignoredStatus(outcome, err)}.since(p.state.began))
@@ -104,9 +106,10 @@ func (p *Permit) MayRetry() bool {
 	return p.state.terms.mayRetry
 }
 
-// ExpectStream marks the call as a stream, which may be healthy and send nothing. If the service is recovering and has
-// not responded after a second, the permit is returned, so that another call can probe. It counts as in flight only if
-// the service's last ten streams that responded did so within five seconds.
+// ExpectStream marks the call as a stream, which may send nothing although the service is healthy. If the service is
+// recovering and the stream has no response after a second, the permit is returned to the agent, so that another call
+// can be the probe. While the stream waits for its response, it counts as in flight only if each of the service's last
+// ten streams that responded did so within five seconds.
 func (p *Permit) ExpectStream() {
 	p.ExpectStreamOf("")
 }
@@ -116,15 +119,16 @@ func (p *Permit) ExpectStreamOf(method string) {
 	p.state.expectStream(method)
 }
 
-// Responded records that a successful response has begun. If the service is recovering and the call is still open after
-// a second, it counts as a success. It no longer counts as in flight.
+// Responded records that a successful response has begun. From then on, the call does not count as in flight. If the
+// service is recovering and the call is still open a second later, it counts as a success.
 func (p *Permit) Responded() {
 	p.state.nearestChoice().rest(false)
 	p.state.responded()
 }
 
-// Established ends the call of a stream as a success. Its latency is the time until [Permit.Responded], or else until now.
-// It is never a timeout.
+// Established reports the call of a stream as a success, and ends it. The call's latency is the time until
+// [Permit.Responded], or until now if that was not called. It never counts as a timeout, even if it has exceeded the
+// policy's timeout.
 func (p *Permit) Established() {
 	p.state.established()
 	p.stopWatch()

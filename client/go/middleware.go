@@ -9,7 +9,7 @@ import (
 )
 
 // Middleware gives each request its own scope, as [WithRequest] does. The scope lasts until next returns, even if the
-// client has left. A WebSocket has none, so that each of its messages can be a request.
+// HTTP client has disconnected. A WebSocket gets no scope, so that you can mark each of its messages as a request.
 func Middleware(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(response http.ResponseWriter, request *http.Request) {
 		// The copies that other middleware makes of a request share its header.

@@ -22,7 +22,7 @@ const (
 	Abandoned Result = "abandoned" // The caller stopped waiting. The agent decides whether that is a timeout.
 )
 
-// Outcome is the report of a call.
+// Outcome describes how a call ended, as it is reported to the agent.
 type Outcome struct {
 	Result Result
 	// Kind names a failure or a database's error, such as "connect", "http_503" or "sql_23505".
@@ -59,8 +59,8 @@ func (o Outcome) mayBeInterruption() bool {
 	return o.Result == Abandoned || o.Result == Timeout || o == Outcome{Result: Failure} || o == lostConnection || o.Kind == misuse
 }
 
-// WithOutcome wraps an error so that it counts as this outcome, for example as [Ignored]. It returns nil for nil.
-// An outcome with an unknown result has no effect.
+// WithOutcome wraps an error so that it counts as the given outcome, for example as [Ignored]. It returns nil if err is
+// nil. An outcome with an unknown result has no effect.
 func WithOutcome(err error, outcome Outcome) error {
 	if err == nil {
 		return nil

@@ -43,9 +43,10 @@ func (s *serviceUse) held() int64 {
 	return held
 }
 
-// WithPool states the size of the service's own pool, such as ten database connections, and returns s. All of the client's
-// names with the same first segment share that pool, and a slow one cannot take its last connections. Its further calls
-// wait, and are rejected with the code "pool_full" only while another name answers. [Options.Workers] still applies.
+// WithPool sets the size of the service's connection pool, such as ten database connections, and returns s. All of the
+// client's service names with the same first segment, such as "db/orders" and "db/users", share that pool, and a slow
+// name cannot take its last connections. Further calls to the slow name wait. They are rejected with the code
+// "pool_full" only while calls to another name are being answered. [Options.Workers] still applies.
 //
 // A size outside of 1 to 1,000,000 is logged and ignored.
 func (s *Service) WithPool(size int) *Service {

@@ -7,20 +7,21 @@ import (
 	"slices"
 )
 
-// Repeatable returns a handle with which [Choose] and [ChooseInOrder] make at most one more attempt, on another instance,
-// as soon as the first has failed or is late. It shares all state with s, and does not affect [Do]. Use it only for
-// reads, or writes with an idempotency key.
+// Repeatable returns a handle with which [Choose] and [ChooseInOrder] make at most one more attempt, on another
+// instance, as soon as the first attempt has failed or is late. The handle shares all state with s, and does not affect
+// [Do]. Use it only for reads, or writes with an idempotency key.
 //
-// Late follows from the service's recent answers. A second attempt needs a closed breaker and the budget of [Retries],
-// and never waits. An ignored answer, throttling, a Retry-After and a rejection are final. Unless the second attempt
-// succeeds, the caller gets the result of the first. Repeatable calls inside an attempt run once.
+// An attempt is late if it takes clearly longer than the service's recent successful ones. A second attempt is made
+// only if the breaker is closed and the budget of [Retries] allows it, and it never waits for a worker or a permit.
+// There is none after an ignored answer, throttling, a Retry-After or a rejection. Unless the second attempt succeeds,
+// the caller gets the result of the first. A repeatable call inside an attempt runs only once.
 //
 // Each attempt runs in its own goroutine, so the function must be safe for concurrent use, and return its result
-// instead of storing it. The loser's context is cancelled, and the caller does not wait for it. Its result is closed if
-// it is an [*net/http.Response] or has a Close method.
+// instead of storing it. The context of the losing attempt is cancelled, and the caller does not wait for that attempt.
+// Its result is closed if it is an [*net/http.Response] or has a Close method.
 //
 // A panic or [runtime.Goexit] in either attempt cancels the other, and continues in the caller's goroutine. The client
-// logs the panic's original stack. Once the call has returned, the loser's panic is only logged.
+// logs the panic's original stack. If the losing attempt panics after the call has returned, the panic is only logged.
 func (s *Service) Repeatable() *Service {
 	return &Service{agent: s.agent, name: s.name, wait: s.wait, isRepeatable: true}
 }

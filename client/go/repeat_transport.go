@@ -10,8 +10,9 @@ import (
 
 type repeatableKey struct{}
 
-// WithRepeatable tells a [Transport] with Repeatable whether it may repeat the requests with this context, whatever their
-// method. One with a body also needs [http.Request.GetBody]. It does not affect [Choose].
+// WithRepeatable returns a context that tells a [Transport] with Repeatable whether it may repeat a request, whatever
+// the request's method. A request with a body is repeated only if it has [http.Request.GetBody]. The setting does not
+// affect [Choose].
 func WithRepeatable(ctx context.Context, isRepeatable bool) context.Context {
 	return context.WithValue(ctx, repeatableKey{}, isRepeatable)
 }

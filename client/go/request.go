@@ -8,12 +8,14 @@ import (
 
 const requestRevision = 5 // The first that reads a request's progress.
 
-// WithRequest marks the calls with the returned context as one request. Once a service has answered one of them, a
-// recovery or an overload allows the later ones, and rejects new requests instead. That holds for 50 calls to each
-// service, within 30 s of its first answer. An open breaker, an override, max_concurrent and the pool still apply.
+// WithRequest opens a request scope: all calls with the returned context belong to one request. Once a service has
+// answered one of these calls, the request's later calls are allowed even while that service is recovering or
+// overloaded, and new requests are rejected instead. This applies to 50 calls to each service, within 30 s of its first
+// answer. An open breaker, an override, max_concurrent, rate_limit, the worker pool and the limit on hanging calls can
+// still reject them.
 //
-// The scope ends when ctx is done, also for work under [context.WithoutCancel]. If ctx is already in a scope that has not
-// ended, the calls join that one. A server uses [Middleware] instead.
+// The scope ends when ctx is done, also for work under [context.WithoutCancel]. If ctx is already in a scope that has
+// not ended, the calls join that scope. In a server, use [Middleware] instead.
 func WithRequest(ctx context.Context) context.Context {
 	return scope.Open(ctx)
 }

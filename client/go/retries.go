@@ -8,14 +8,16 @@ import (
 	"time"
 )
 
-// Retries has the predicate and the wait function for a retry library. Use both, and put the retry around the guard.
-// Retry only calls that may be repeated: reads, or writes with an idempotency key.
+// Retries provides the predicate and the wait function for a retry library. Use both, and put the retry loop around the
+// guard. Retry only calls that may be repeated: reads, or writes with an idempotency key.
 //
-// Each true result of Allows spends a retry, also after the last attempt. To pass on an HTTP status and its
-// Retry-After, wrap an error with [WithOutcome] and [OutcomeOfStatus].
+// Each time that Allows returns true, it takes a retry from the service's budget, even if the retry library has no
+// attempts left. To make an HTTP status and its Retry-After known to Retries, wrap an error with [WithOutcome] and
+// [OutcomeOfStatus].
 //
-// While retries of quick failures succeed and the breaker is closed, each success earns another retry. For that, run the
-// guard, Allows and Wait in one goroutine, and sleep for the whole wait. A [Fake] earns none.
+// While the breaker is closed and retries of quick failures succeed, each successful call earns another retry. For this
+// to work, run the guard, Allows and Wait in one goroutine, and sleep for the whole time that Wait returns. Calls
+// through a [Fake] earn no such retries.
 type Retries struct {
 	// Service is the service that is called. It is required.
 	Service *Service
@@ -25,9 +27,9 @@ type Retries struct {
 	LongestWait time.Duration
 }
 
-// Allows returns whether to retry after this error. If so, it takes a retry from the service's budget.
-// If the Service has a wait above 3 s, neither the budget nor the breaker's state limits retries.
-// A call that only the permit in ctx has allowed is never retried.
+// Allows returns whether to retry after this error. If so, it takes a retry from the service's budget. If the Service
+// has a wait above 3 s, neither the budget nor the breaker's state limits retries. A nested call is never retried if it
+// would have been rejected without the outer permit in ctx.
 func (r Retries) Allows(ctx context.Context, err error) bool {
 	outcome := OutcomeOfError(err)
 	hasTime := ctx.Err() == nil && outcome.RetryAfter <= r.longestWait() && !endsWithin(ctx, outcome.RetryAfter)

@@ -9,8 +9,8 @@ import (
 // ErrPickPending is the result of [Route.Pick] while it waits for the agent, or for another instance.
 var ErrPickPending = errors.New("breakerd: the pick is pending")
 
-// Route chooses the instances of one call that is already guarded. It is for a client's own balancer, such as gRPC's.
-// Applications use [Choose].
+// Route chooses the instance for each attempt of one call that is already guarded. It is for the load balancer of a
+// client library, such as gRPC's. Applications use [Choose].
 type Route struct {
 	service *Service
 	caller  context.Context
@@ -23,31 +23,33 @@ type Route struct {
 	rejection            error
 }
 
-// Route returns the route of a call that the caller guards with this context.
+// Route returns a [Route] for one call, which the caller must guard with this context.
 func (s *Service) Route(ctx context.Context) *Route {
 	return &Route{service: s, caller: ctx}
 }
 
-// StreamRoute is like [Service.Route] for a stream. Its last attempt has the outcome of the permit, and is in flight
-// only while the permit is.
+// StreamRoute is like [Service.Route] for a stream. The outcome that is reported on the permit also counts for the
+// instance of the last attempt. That attempt counts as in flight only while the permit does.
 func (s *Service) StreamRoute(permit *Permit) *Route {
 	return &Route{service: s, caller: permit.state.parent, stream: permit.state}
 }
 
-// Offer is what a balancer can choose from.
+// Offer describes the instances that [Route.Pick] can choose from.
 type Offer struct {
-	// Instances can take a call now. The list must not be modified afterwards.
+	// Instances lists the instances that can take a call now. Do not modify it after passing it to [Route.Pick].
 	Instances []string
-	// MayGrow is set while others are connecting. A call then waits for the next offer instead of being rejected.
+	// MayGrow is true while further instances are still connecting. If no listed instance can take a call, the call
+	// then waits for the next offer instead of being rejected.
 	MayGrow bool
 	// Repick is run in another goroutine when a pick has finished waiting for the agent. It is required.
 	Repick func()
 }
 
-// Pick chooses as [Choose] does, and prefers another instance than the call's previous attempt. It makes no tests, so a
-// broken instance keeps the few calls that its weight allows. The context must be derived from that of the guard.
+// Pick chooses an instance as [Choose] does, and prefers a different one from that of the call's previous attempt.
+// Unlike Choose, it sends no test calls to a broken instance, which instead keeps getting the few calls that its weight
+// allows. The context must be derived from the guard's context.
 //
-// It never blocks. After [ErrPickPending], pick again when the offer changes or its Repick runs.
+// Pick never blocks. If it returns [ErrPickPending], call it again when the offer changes or the offer's Repick runs.
 // If all instances reject calls, the error is a [*RejectedError].
 func (r *Route) Pick(ctx context.Context, offer Offer) (*Attempt, error) {
 	r.mutex.Lock()
@@ -125,20 +127,20 @@ func (p *permitState) followAttempt(c *choice) {
 	}
 }
 
-// Attempt is one try of a call at one instance. End it with Done or Cancel, before the guard ends. It counts only for
-// the instance's weight.
+// Attempt is one attempt of a call, at one instance. End it with Done or Cancel before the call's guard ends. Its
+// outcome affects only the instance's weight.
 type Attempt struct {
 	ctx      context.Context
 	choice   choice
 	isStream bool
 }
 
-// Index returns the place of the chosen instance in the list.
+// Index returns the index of the chosen instance in the offer's Instances.
 func (a *Attempt) Index() int {
 	return a.choice.index
 }
 
-// Done reports the attempt's error, or nil.
+// Done ends the attempt and reports its outcome. Pass the attempt's error, or nil for a success.
 func (a *Attempt) Done(err error) {
 	call := ended{Outcome: Outcome{Result: Success}}
 	if err != nil {

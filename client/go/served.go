@@ -12,8 +12,9 @@ const (
 	servedMax      = 64
 )
 
-// Serves tells the agent that others call this process by this name, so that it can find the root cause of an outage.
-// It is cheap enough for every request. Invalid names, and those after the first 64, are ignored.
+// Serves tells the agent that other programs call this process under the given service name, so that the agent can find
+// the root cause of an outage. It is cheap enough to call for every request. Invalid names, and all names after the
+// first 64, are ignored.
 func (c *Client) Serves(name string) {
 	c.agent.serves(name)
 }

@@ -22,8 +22,8 @@ const (
 	StateUnknown     State = "unknown" // Neither the agent nor a local breaker provides a state.
 )
 
-// State returns the state of the service's breaker, without taking a permit. If this process does not know it, it waits
-// for the agent, as long as ctx and the client's deadline allow.
+// State returns the state of the service's breaker, without taking a permit. If this process does not know the state,
+// State asks the agent, and waits for as long as ctx and the client's deadline allow.
 func (s *Service) State(ctx context.Context) State {
 	return s.agent.state(ctx, s)
 }

@@ -13,29 +13,48 @@ import (
 	"syscall"
 )
 
-// Transport is an [http.RoundTripper] that guards each request. A call ends when its body is read or closed, so a
-// truncated response is a failure. A stream is a success once it is established. Once two streams of a service in turn
-// have broken early, the next ones count when they end or have lasted 5 s, and an early break is a failure.
+// Transport is an [http.RoundTripper] that guards each request. A call ends when its response body has been read or
+// closed, so a truncated response is a failure.
 //
-// A stream that stalls is a timeout once the caller gives up in a read, and is in flight until then. That applies before
-// its first data if the service's recent streams have sent theirs within 5 s, and afterwards if they usually end by
-// themselves. Such a service's streams count when they end or have lasted 5 s, and its quiet subscriptions need a name of
-// their own. To count error events, put the request and its reading into [Do] for the same service.
+// These do not count against the service: an error in reading the request's body, a cancellation while data is flowing,
+// and a late Close of the response body. The latency excludes the time in which the call waits for the caller. The
+// policy's timeout limits the wait for the response, and then each single read of a body that is not a stream.
 //
-// A quiet stream or an unread body does not delay recovery. A body that is not read for a second returns its slot of
-// max_concurrent. A failed upload source, a cancellation while data flows and a late Close do not count against the
-// service, and the latency leaves out the caller's time. The policy's timeout limits the wait for the response, and
-// then each single read of a body that is not a stream.
+// A call whose body is not read for a second frees its slot of max_concurrent. Neither an unread body nor a quiet
+// stream delays the recovery of a service.
 //
-// A redirect within a service continues the call, which counts by its last response. Any other redirect is a success.
-// So is one that is not followed within 50 ms of its body's end. During a recovery, the next call waits for that.
+// # Streams
 //
-// A timeout during the name lookup is a failure of this host. Under [Do] alone and in gRPC, it is the service's
-// timeout.
+// A stream normally counts as a success once it is established. After two consecutive streams of a service have broken
+// within 5 s, further ones are counted only when they end or have lasted 5 s, and such an early break is a failure.
 //
-// A reset or close before the response is not counted if the connection was idle for a second. Nor is the wait for one of
-// [http.Transport.MaxConnsPerHost] of Base, unless the service is silent: a timeout there then has the kind "pool_timeout".
-// A call that times out after a longer time in that queue than with the service is abandoned. Fallbacks and retries still apply.
+// A stream stalls if a read waits unusually long for data. It then counts as in flight, and as a timeout once the
+// caller gives up that read. A stream can stall before its first data only if the service's recent streams have sent
+// their first data within 5 s. It can stall afterwards only if the service's streams usually end by themselves. Streams
+// that can stall are counted when they end or have lasted 5 s. If such a service also has quiet subscriptions, give
+// them a service name of their own.
+//
+// To count the error events in a stream, send the request and read the stream inside [Do] for the same service.
+//
+// # Redirects
+//
+// A redirect within a service continues the same call, whose outcome is that of its last response. A redirect to
+// another service is a success, and so is a redirect that is not followed within 50 ms of the end of its body. While
+// the service is recovering, the next call waits until it is known whether the redirect is followed.
+//
+// # Connections
+//
+// A timeout during the name lookup is a failure on this host only. Under [Do] without a Transport, and in gRPC, it
+// counts as a timeout of the service.
+//
+// A reset or close before the response is not counted if the connection had been idle for a second.
+//
+// If Base has an [http.Transport.MaxConnsPerHost], requests can queue for a connection. That wait does not count
+// against the service, unless the service has stopped answering. In that case, a timeout in the queue counts with the
+// kind "pool_timeout". A call that times out after it has left the queue counts as abandoned if it spent more time in
+// the queue than with the service.
+//
+// Fallbacks and retries still treat these uncounted errors as failures.
 type Transport struct {
 	// Client decides the calls. It is required. To let requests wait, pass the result of [Client.WithWait].
 	Client *Client
@@ -43,28 +62,33 @@ type Transport struct {
 	Base http.RoundTripper
 	// Name returns the service of a request. The default is the [HostName] of its URL.
 	Name func(*http.Request) string
-	// Balance moves calls away from sick instances. A connection is retired after a failure, a 429, a timeout or the
-	// cancellation of a hanging call, and at an age of about a minute. Its calls in flight continue. A name that fails
-	// everywhere has ten connections retired, and then three a second.
+	// Balance moves calls away from sick instances by retiring connections. A retired connection gets no new calls, but
+	// its calls in flight continue. A connection is retired after a failure, a 429, a timeout or the cancellation of a
+	// hanging call, and at an age of about a minute. If a host name fails on all connections, ten are retired at once,
+	// and then three a second.
 	//
-	// If a name has several addresses, new connections follow their weights, as in [Choose], and those to an outlier are
-	// retired. If an address refuses, or is late in its handshakes, another is tried. That needs a Base
-	// that is an [*http.Transport] without a dialer, or with that of [http.DefaultTransport]. Any other Base only has its
-	// connections retired, and the client logs that once.
+	// If a host name has several addresses, each new connection goes to one of them by weight, as in [Choose], and
+	// connections to an outlier are retired. If an address refuses the connection or is late in its handshakes, another
+	// address is tried. The choice of addresses needs a Base that is an [*http.Transport] without a dialer, or with the
+	// dialer of [http.DefaultTransport]. With any other Base, connections are only retired, and the client logs that
+	// once.
 	//
-	// With HTTP/2, calls that overlap use up to six connections, within [http.Transport.MaxConnsPerHost].
+	// With HTTP/2, concurrent calls are spread over up to six connections, within [http.Transport.MaxConnsPerHost].
 	//
-	// An [*http.Transport] is cloned, so configure it before the first request, and close idle connections through this
-	// Transport. With any other Base, or one with its own TLSNextProto or a protocol registered for HTTP, a retired HTTP/2
-	// connection gets a last call. A request through a proxy is only guarded.
+	// A Base that is an [*http.Transport] is cloned, so configure it before the first request, and close idle
+	// connections through this Transport. With any other Base, or one that has its own TLSNextProto or a protocol
+	// registered for HTTP, a retired HTTP/2 connection gets one last call. A request through a proxy is guarded, but
+	// not balanced.
 	Balance bool
-	// Repeatable gives a request a second attempt as [Service.Repeatable] describes, and implies Balance. It applies to GET,
-	// HEAD and OPTIONS without a body, and to those that [WithRepeatable] marks. An upgrade is never repeated, a request that
-	// accepts a stream is never late, and nothing is repeated once the response is returned.
+	// Repeatable gives a request a second attempt as [Service.Repeatable] describes, and implies Balance. It applies to
+	// GET, HEAD and OPTIONS requests without a body, and to requests that [WithRepeatable] marks. An upgrade is never
+	// repeated. A request that accepts a stream is repeated only after a failure, and not for being late. No request is
+	// repeated once its response has been returned.
 	//
-	// The second attempt uses another connection if Base is cloned, and another address if those are chosen. Any other Base
-	// may give it the same HTTP/2 connection. There is none while the calls to the host reach
-	// [http.Transport.MaxConnsPerHost]. The hooks of httptrace run for both attempts, also concurrently.
+	// The second attempt uses another connection if Base is cloned, and another address if Balance chooses the
+	// addresses. Any other Base may send it on the same HTTP/2 connection. No second attempt is made while the calls to
+	// the host have reached [http.Transport.MaxConnsPerHost]. The hooks of httptrace run for both attempts, possibly at
+	// the same time.
 	Repeatable bool
 }
 
@@ -124,7 +148,7 @@ func (t *Transport) service(request *http.Request) *Service {
 	return t.Client.Service(HostName(request.URL))
 }
 
-// CloseIdleConnections closes those of the base transport.
+// CloseIdleConnections closes the idle connections of the base transport.
 func (t *Transport) CloseIdleConnections() {
 	(&http.Client{Transport: t.base()}).CloseIdleConnections()
 	if t.balances() && t.Client != nil {

@@ -14,18 +14,22 @@ func (c *Client) WithWait(wait time.Duration) *Client {
 	return &Client{agent: c.agent, wait: min(max(wait, 0), waitMax)}
 }
 
-// WithWait returns a handle whose calls wait this long for a permit before they are rejected, whatever the cause. It
-// shares all state with s. A wait of zero or less turns waiting off, and the maximum is a year. A [Fake] never waits.
+// WithWait returns a handle whose calls wait up to this long for a permit before they are rejected. They wait whatever
+// the reason is, such as an open breaker, max_concurrent or rate_limit. The handle shares all state with s. A wait of
+// zero or less turns waiting off, and the maximum is a year. A [Fake] never waits.
 //
-// Calls wait in the order of their arrival. Jobs, whose wait exceeds 3 s, have a separate queue. A waiting call counts
-// as one of [Options.Workers], and at most 100,000 calls of a client wait. The latency and the policy's timeout start
-// after the wait. If the agent is lost, the waiting calls are released gradually. [Client.Close] rejects them.
+// Calls wait in the order of their arrival. Calls with a wait of over 3 s are jobs, which have a separate queue. A
+// waiting call counts as one of [Options.Workers], and at most 100,000 calls of a client can wait. The latency and the
+// policy's timeout start after the wait. If the agent becomes unavailable, the waiting calls are released gradually.
+// [Client.Close] rejects them.
 //
-// If its context ends first, a call returns the context's error and is not counted. A waiting call is not sent once its
-// deadline is too near for an answer. If it is sent and then misses that deadline, it counts as [Abandoned].
+// If a call's context ends while it waits, the call returns the context's error and is not counted. A waiting call is
+// no longer sent once its deadline is too near for the service to answer. If it is sent after a wait and then misses
+// its deadline, it counts as [Abandoned].
 //
-// An inner guard that shares or honours the outer permit does not wait. Before any other waits, its related outer
-// guards give up their permits, but keep their slots of max_concurrent, which their inner calls use in turn.
+// A nested guard does not wait if it shares the outer permit, or is exempt from rejection as [Do] describes. Before any
+// other nested guard waits, the outer guards for the same service, a parent or an endpoint give up their permits. They
+// keep their slots of max_concurrent, which their nested calls use one at a time.
 func (s *Service) WithWait(wait time.Duration) *Service {
 	return &Service{agent: s.agent, name: s.name, wait: min(max(wait, 0), waitMax), isRepeatable: s.isRepeatable}
 }

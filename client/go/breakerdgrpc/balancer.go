@@ -18,9 +18,9 @@ import (
 //
 //	{"loadBalancingConfig": [{"breakerd": {}}]}
 //
-// It chooses among the ready endpoints as [breakerd.Choose] does, and names each after its first address. A call counts
-// once for its service, and each of its attempts for the weight of its endpoint. Calls that do not pass the
-// [Interceptors] are balanced by round robin.
+// The policy chooses among gRPC's ready endpoints as [breakerd.Choose] does, and names each endpoint after its first
+// address. A call counts once for its service, and each of its attempts counts for the weight of the endpoint that it
+// used. Calls that do not go through the [Interceptors] are balanced by round robin.
 const BalancerName = "breakerd"
 
 func init() {

@@ -14,7 +14,7 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-// Interceptors guard the calls of a gRPC connection, and mark the requests of a server.
+// Interceptors guard the calls of a gRPC client connection, and give each call that a server handles a request scope.
 //
 // A stream's latency is the time to its headers. A cancelled upload, and a message that is invalid or too large, do not
 // count against the service.
@@ -50,9 +50,10 @@ func (i Interceptors) Unary(
 	return withStatus(err)
 }
 
-// Stream is a [grpc.StreamClientInterceptor]. A stream may never end, so it is a success if it is still open a second
-// after it began to respond. The policy's timeout does not apply, because a healthy stream may be silent. A
-// probe that gets no response within a second is returned, so that another call can take it.
+// Stream is a [grpc.StreamClientInterceptor]. A stream may never end, so it counts as a success if it is still open a
+// second after its response began. The policy's timeout does not apply, because a healthy stream may be silent. If the
+// stream is a probe and gets no response within a second, its permit is returned, so that another call can be the
+// probe.
 func (i Interceptors) Stream(
 	ctx context.Context, description *grpc.StreamDesc, connection *grpc.ClientConn, method string, open grpc.Streamer,
 	options ...grpc.CallOption,

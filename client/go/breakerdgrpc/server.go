@@ -8,9 +8,10 @@ import (
 	"google.golang.org/grpc"
 )
 
-// ServerOptions returns the options that install both server interceptors. They give each call its own request scope, as
-// [example.com/breakerd.WithRequest] does, until its handler returns. They also tell the agent which services this process
-// handles, except health and reflection. If callers use other names, pass those to [example.com/breakerd.Client.Serves].
+// ServerOptions returns the options that install both server interceptors. They give each call its own request scope,
+// as [example.com/breakerd.WithRequest] does, until its handler returns. They also tell the agent which gRPC services
+// this process handles, except for the health and reflection services. If callers guard this process under other
+// service names, pass those names to [example.com/breakerd.Client.Serves].
 func (i Interceptors) ServerOptions() []grpc.ServerOption {
 	return []grpc.ServerOption{grpc.ChainUnaryInterceptor(i.UnaryServer), grpc.ChainStreamInterceptor(i.StreamServer)}
 }
