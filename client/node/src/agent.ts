@@ -20,10 +20,12 @@ export interface AgentOptions extends WaitOptions {
   /** Returns the service of a request. The default is its host, with the port unless that is the scheme's default. */
   readonly name?: (url: URL) => string;
   /**
-   * Avoids the sick instances behind a name. Connections are retired as with `guardFetch`. If the name has several
-   * addresses, the answer of the agent's or the request's `lookup` is ordered by weight, and Node connects as usual.
-   * A request that tests an avoided address gets a new connection, within the agent's limits.
-   * A request through a proxy is only guarded, and the first is logged.
+   * Avoids the sick instances behind a host name. Connections are retired as with `guardFetch`. If the name has several
+   * addresses, the result of the `lookup` function of the `http.Agent` or the request is ordered by weight, and Node
+   * then connects as usual. A request that tests whether an avoided address has recovered gets a new connection, within
+   * the limits of the `http.Agent`.
+   *
+   * A request through a proxy is guarded, but not balanced. The client logs the first such request.
    */
   readonly balance?: boolean | undefined;
 }
@@ -37,13 +39,13 @@ const guards = new WeakMap<object, { readonly add: Pool["addRequest"]; readonly 
 
 /**
  * Makes an `http.Agent` or `https.Agent` guard each of its requests, and returns it. Outcomes, streams and the policy's
- * `timeout` are as with `guardFetch`. That timeout fails a request with the code `ETIMEDOUT`.
+ * `timeout` are handled as with `guardFetch`. A request that exceeds that timeout fails with the code `ETIMEDOUT`.
  *
- * A rejected request fails like a refused connection, with the code `ECONNREFUSED`. `rejectionOf` finds the rejection in
- * that error, and in the errors that wrap it.
+ * A rejected request fails like a refused connection, with the code `ECONNREFUSED`. `rejectionOf` finds the rejection
+ * in that error, and in the errors that wrap it.
  *
- * A request gets its permit before it queues for one of `maxSockets`. That wait is not latency, and the request
- * counts as hanging only while the service's other calls get no answer.
+ * A request gets its permit before it queues for a socket under `maxSockets`. The time in that queue is not part of its
+ * latency, and a queued request counts as hanging only while the service's other calls get no answer.
  */
 export function guardAgent<A extends Agent>(client: Client, agent: A, options: AgentOptions = {}): A {
   if (!hasMethod(client, "service")) throw new TypeError("guardAgent needs a Client as its first argument");

@@ -34,15 +34,15 @@ export interface RouteOptions<Request, Response> extends WaitOptions {
 
 /**
  * Returns middleware that treats the handlers after it as a call to the service. The response's status is the outcome.
- * In TypeScript, name Express's types: `guardRoute<Request, Response>(…)`.
+ * In TypeScript, pass Express's types: `guardRoute<Request, Response>(…)`.
  *
- * A response that the application breaks off is a failure. A failed request goes to your error handler, not to the
- * fallback. A handler that exceeds the policy's `timeout` counts as a timeout, but is not interrupted. A quiet stream
- * does not delay recovery.
+ * A response that the application destroys before its end is a failure. The fallback answers only rejected requests,
+ * and a handler's error goes to your error handler. A handler that exceeds the policy's `timeout` counts as a timeout,
+ * but is not interrupted. A quiet stream does not delay the service's recovery.
  *
- * A client that cancels its upload or download causes no failure. Nor does another guard's `RejectedError`, if the
- * handler throws it or at once answers with an error status. To see that error, the middleware appends an error handler
- * to the route, which passes every error on.
+ * It is not a failure if the HTTP client cancels its upload or download. Another guard's `RejectedError` is not a
+ * failure either, if the handler throws it or immediately answers with an error status. To see a thrown
+ * `RejectedError`, the middleware appends an error handler to the route, which passes every error on.
  */
 export function guardRoute<Request extends IncomingMessage, Response extends ServerResponse>(
   service: Service,

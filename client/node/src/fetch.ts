@@ -27,49 +27,60 @@ const MISTAKEN_CODES = /^UND_ERR_(INVALID_ARG|NOT_SUPPORTED|REQ_CONTENT_LENGTH_M
 
 export interface FetchOptions extends WaitOptions {
   /**
-   * Sends the requests. With `{ fetch }`, you can install the result globally, also inside a wrapper. In a test, pass
-   * your mock, or `(...args) => fetch(...args)` to follow every replacement of the global function. Do not install that
-   * result globally.
+   * The function that sends the requests. If you pass `{ fetch }`, you can install the guarded function as the global
+   * `fetch`, directly or inside a wrapper. In a test, pass your mock, or pass `(...args) => fetch(...args)` to follow
+   * every replacement of the global function. In the latter case, do not install the guarded function globally.
    *
-   * The default is the global `fetch`. Unless the result is installed globally, a deprecated guess follows later mocks:
-   * those of `node:test`, Sinon, nock and MSW, functions without parameters, and some whose source plainly creates a
-   * response. Even a comment can defeat the guess. Requests then reach the real server, and the first logs a warning.
-   * If you spy on the installed function before its first call, the spy and a wrapper can run twice for that request,
-   * which is sent once.
+   * The default is the global `fetch` at the time of `guardFetch`. Unless the guarded function is installed globally, a
+   * deprecated heuristic also follows mocks that replace the global function later. It recognizes the mocks of
+   * `node:test`, Sinon, nock and MSW, functions without parameters, and some functions whose source code plainly
+   * creates a response. Even a comment in a mock can defeat the heuristic. Requests then reach the real server, and the
+   * first one logs a warning.
+   *
+   * If you install the guarded function and spy on it before its first call, the spy and any wrapper can run twice for
+   * that first request. The request is still sent only once.
    */
   readonly fetch?: typeof fetch;
   /** Returns the service of a request. The default is its host, with the port unless that is the scheme's default. */
   readonly name?: (url: URL) => string;
   /**
-   * Fails a rejected request as `fetch` fails a refused connection, so that existing handlers and retry rules apply. The
-   * error is a `TypeError`, and its `cause` a `RejectedError` with the code `ECONNREFUSED`. Guards, fallbacks and
-   * `shouldRetry` still see a rejection, and `rejectionOf` returns it with its own code. It is never node-fetch's
-   * `FetchError`.
+   * Makes a rejected request fail as `fetch` does for a refused connection, so that existing handlers and retry rules
+   * apply. The error is a `TypeError` whose `cause` is a `RejectedError` with the code `ECONNREFUSED`. It is never
+   * node-fetch's `FetchError`. Guards, fallbacks and `shouldRetry` still recognize it as a rejection, and `rejectionOf`
+   * returns the rejection with its original reason code.
    *
-   * By default the `RejectedError` itself is thrown. The OpenAI SDK takes it for a timeout if its reason mentions one.
+   * By default, the `RejectedError` itself is thrown. The OpenAI SDK mistakes that error for a timeout if its reason
+   * mentions a timeout.
    */
   readonly rejectAsNetworkError?: boolean;
   /**
-   * Avoids the sick instances behind a name. A connection is retired after a failure, a 429, a timeout or the abort of a
-   * hanging call, and after about a minute. An origin that fails everywhere has ten retired, and then three a second. If
-   * the name has several addresses, new connections follow their weights and skip those that do not connect, and
-   * connections to a clear outlier are retired. With HTTP/2, calls that overlap use up to six connections.
+   * Avoids the sick instances behind a host name by retiring connections, which then get no new calls. A connection is
+   * retired after a failure, a 429, a timeout or the abort of a hanging call, and at an age of about a minute. If an
+   * origin fails on all connections, ten are retired at once, and then three a second.
    *
-   * To do so, it wraps the method `dispatch` of the global dispatcher, if that is an `Agent` without options. Only the
-   * requests of this function are affected. Any other dispatcher keeps its requests, and has its HTTP/1.1 connections
-   * retired. A request through an HTTP proxy is only guarded. The first such case is logged.
+   * If the name has several addresses, each new connection goes to one of them by weight, and skips addresses that do
+   * not connect. Connections to a clear outlier are retired. With HTTP/2, concurrent calls are spread over up to six
+   * connections.
+   *
+   * This option wraps the method `dispatch` of the global dispatcher, if that dispatcher is an `Agent` without options.
+   * Only the requests of this guarded function are affected. Any other dispatcher still sends its requests itself, and
+   * only has its HTTP/1.1 connections retired. A request through an HTTP proxy is guarded, but not balanced. The client
+   * logs the first of these cases.
    *
    * For a private CA or a client certificate, pass `{ tls: { ca, cert, key } }` instead of a dispatcher. These options
    * also apply after a redirect, but not to a request that has another dispatcher.
    */
   readonly balance?: boolean | { readonly tls: SecureContextOptions };
   /**
-   * Sends a request once more, to another address or on another connection, as soon as it has failed or its headers are
-   * late. It applies to GET, HEAD and OPTIONS without a body, unless a request is marked as in `RepeatableInit`. It
-   * implies `balance`, and follows the rules of `ChooseOptions.repeatable`. A request that accepts a stream is never late.
+   * Sends a request once more, to another address or on another connection, as soon as the first attempt has failed or
+   * its response headers are late. This applies to GET, HEAD and OPTIONS requests without a body, unless a request
+   * overrides that with `RepeatableInit.repeatable`. The option implies `balance`, and follows the rules of
+   * `ChooseOptions.repeatable`. A request that accepts a stream is repeated only after a failure, and not for being
+   * late.
    *
-   * With another dispatcher, a proxy or another `fetch`, only a failure is repeated, on the connection that they choose.
-   * A failed response must then be under 16 KB or have arrived in full, because it could hold their last connection.
+   * With another dispatcher, a proxy or another `fetch`, a request is repeated only after a failure, and they choose
+   * its connection. A failed response is then repeated only if it is under 16 KB or has arrived in full, because it
+   * could otherwise hold the last connection that they have.
    */
   readonly repeatable?: boolean | undefined;
 }
@@ -77,8 +88,8 @@ export interface FetchOptions extends WaitOptions {
 /** The options of one request. */
 export interface RepeatableInit extends RequestInit {
   /**
-   * Whether the request may be sent twice, whatever its method. It needs the option `repeatable` of `guardFetch`. A
-   * streamed body, and that of a `Request`, are sent once in any case.
+   * Whether the request may be sent twice, whatever its method. This has an effect only with the option `repeatable` of
+   * `guardFetch`. A request whose body is a stream, or comes from a `Request` object, is never repeated.
    */
   repeatable?: boolean | undefined;
 }
@@ -86,19 +97,23 @@ export interface RepeatableInit extends RequestInit {
 type GuardedFetch = ((input: Input, init?: RepeatableInit) => Promise<Response>) & typeof fetch;
 
 /**
- * Returns a `fetch` that guards each request. A call ends with its body, so a truncated response is a failure. A stream
- * is a success unless it stalls or keeps breaking, and a quiet one does not delay recovery:
+ * Returns a `fetch` that guards each request. A call ends when its response body ends, so a truncated response is a
+ * failure.
  *
- * - It stalls if you give up a read after an unusual silence, which counts as a timeout. Before the first data, that
- *   needs a service whose streams send data promptly. Afterwards, they must usually end by themselves. Give quiet
- *   subscriptions to such a service a name of their own.
- * - Once two streams of a service in turn have broken early, the next ones count when they end or have lasted 5 s, and
- *   an early break is a failure.
+ * A stream is a success unless it stalls or the service's streams keep breaking. A quiet stream does not delay the
+ * service's recovery.
  *
- * The latency leaves out the time in which the call waits for you, or in the queue of a dispatcher with a limit.
- * The policy's `timeout` limits the wait for the
- * response, and then each wait for a chunk, also of an error. A longer download is not interrupted, but counts as a
- * timeout.
+ * - A stream has stalled if you give up a read after an unusually long silence. That counts as a timeout. A stream can
+ *   stall before its first data only if the service's streams usually send their first data promptly. It can stall
+ *   afterwards only if they usually end by themselves. If such a service also has quiet subscriptions, give them a
+ *   service name of their own.
+ * - After two consecutive streams of a service have broken within 5 s, further ones are counted only when they end or
+ *   have lasted 5 s, and such an early break is a failure.
+ *
+ * The latency excludes the time in which the call waits for your code, or in the queue of a dispatcher with a
+ * connection limit. The policy's `timeout` limits the wait for the response, and then each wait for a chunk of the
+ * body, including the body of an error response. A download that takes longer in total is not interrupted, but counts
+ * as a timeout.
  *
  * | what happens | the call counts as |
  * |---|---|
@@ -107,11 +122,11 @@ type GuardedFetch = ((input: Input, init?: RepeatableInit) => Promise<Response>)
  * | you cancel a download that is making progress | a success |
  * | you leave 64 KB unread, or stop reading for a second | a success at that time; the body stays readable |
  * | you cancel a read after a silence of 250 ms and three times the longest earlier pause | abandoned |
- * | a redirect within the service | one call, by its last response |
- * | a redirect to another service | a success; that request is neither guarded nor counted |
+ * | a redirect within the service | one call, with the outcome of its last response |
+ * | a redirect to another service | a success; the request to that service is neither guarded nor counted |
  * | a reset or close before the response, on a connection that was idle for a second | nothing |
  * | a timeout in the dispatcher's queue | a `pool_timeout` while the service's calls get no answer, and otherwise nothing |
- * | a timeout during a name lookup | a failure of this host; under a plain `guard`, a timeout |
+ * | a timeout during a name lookup | a failure on this host only; under a plain `guard`, a timeout |
  */
 export function guardFetch(client: Client, options: FetchOptions = {}): GuardedFetch {
   if (!hasMethod(client, "service")) throw new TypeError("guardFetch needs a Client as its first argument");

@@ -17,9 +17,9 @@ const HANG_MAX_MS = 1000;
 const PROBES_MAX = 1024;
 
 export interface LocalBreakerOptions {
-  /** The failures or timeouts in a row that open it. The default is 5. */
+  /** How many consecutive failures or timeouts open a service's in-process breaker. The default is 5. */
   readonly failures?: number;
-  /** How long it stays open before a probe. The default is 5000. */
+  /** How long an open breaker rejects calls before it allows a probe. The default is 5000. */
   readonly waitMs?: number;
 }
 

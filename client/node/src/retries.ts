@@ -9,11 +9,11 @@ import { isUnserved, type Outcome } from "./outcome/outcome";
 import { isPlainFailure, Retry } from "./repeat/retry-loops";
 
 export interface RetryOptions {
-  /** A longer `Retry-After` ends the retries. The default is 10000. */
+  /** The longest `Retry-After` to wait for. A longer one ends the retries. The default is 10000. */
   readonly maxWaitMs?: number;
-  /** The time, as of `Date.now()`, beyond which the predicate neither waits nor allows a retry. */
+  /** A timestamp like those of `Date.now()`. The predicate neither waits beyond it, nor allows a retry after it. */
   readonly deadline?: number;
-  /** Ends the wait, and the retries. */
+  /** When it is aborted, the wait for a `Retry-After` ends, and no further retry is allowed. */
   readonly signal?: AbortSignal | undefined;
 }
 

@@ -8,10 +8,11 @@ import { Scope } from "./pool/scope";
 const scopes = new WeakMap<IncomingMessage, Scope>();
 
 /**
- * Returns middleware that runs each request as `withRequest` does, until its response has ended. If the client leaves
- * before the response begins, the handler keeps the scope until it responds.
+ * Returns middleware that gives each request its own scope, as `withRequest` does, until its response has ended. If the
+ * HTTP client disconnects before the response begins, the scope lasts until the handler responds.
  *
- * It may precede body parsers. If other middleware loses the context of `AsyncLocalStorage`, add this again after it.
+ * You can add this middleware before body parsers. If other middleware loses the context of `AsyncLocalStorage`, add
+ * this one again after it.
  */
 export function requestScope(): (request: IncomingMessage, response: ServerResponse, next: () => void) => void {
   return (request, response, next) => {

@@ -28,37 +28,47 @@ import type { Contender } from "./repeat/contender";
 import { rememberOutcome, type RetryOptions, retryPredicate } from "./retries";
 import { isJob } from "./wait-option";
 
-/** What a guarded function receives. */
+/** The argument that a guarded function receives. */
 export interface Call {
-  /** Aborted at the policy's timeout, with the caller's signal, and when an attempt of a repeatable call loses. */
+  /**
+   * Is aborted when the policy's timeout expires, when the caller's signal is aborted, or when the other attempt of a
+   * repeatable call has won.
+   */
   readonly signal: AbortSignal;
   /** False while retries could overload the service. */
   readonly mayRetry: boolean;
 }
 
 export interface GuardOptions<F> {
-  /** Provides the result if the call is rejected or fails. Errors that do not count, such as a 404, are thrown. */
+  /**
+   * Provides the result if the call is rejected or fails. Errors that do not count against the service, such as a 404,
+   * are thrown instead.
+   */
   readonly fallback?: (error: unknown) => F | PromiseLike<F>;
-  /** Ends the call. A `TimeoutError` counts as a timeout, and any other reason abandons the call. */
+  /**
+   * Ends the call when it is aborted. If the reason is a `TimeoutError`, the call counts as a timeout. With any other
+   * reason, it counts as abandoned.
+   */
   readonly signal?: AbortSignal | undefined;
   /**
-   * Classifies an error. If it returns nothing, the default applies. The same holds if it throws or returns an invalid
-   * value, which the client logs once a minute.
+   * Classifies an error of the call. If this function returns nothing, the default classification applies. The default
+   * also applies if the function throws or returns an invalid value, which the client logs once a minute.
    */
   readonly classify?: (error: unknown) => Outcome | undefined;
 }
 
 export interface ChooseOptions<F> extends GuardOptions<F> {
   /**
-   * States that the function may run twice, also at the same time. It then gets one more attempt on another instance, as
-   * soon as the first has failed or is late by the service's recent answers. That needs a closed breaker, room in the
-   * retry budget, and a free worker and permit. An ignored answer, a 429, `Retry-After` and a rejection are final.
+   * States that the function may run twice, even at the same time. The call then gets one more attempt on another
+   * instance, as soon as the first attempt has failed or is late. An attempt is late if it takes clearly longer than
+   * the service's recent successful ones. A second attempt needs a closed breaker, room in the retry budget, and a free
+   * worker and permit. There is none after an ignored answer, a 429, a `Retry-After` or a rejection.
    *
-   * Only a success of the second attempt ends the first. If both fail, you get the result of the first, and the fallback
-   * runs once. The loser's signal is aborted. A result that you do not get is closed if it is a response, a stream or a
-   * disposable. Your `signal` covers both attempts, and the policy's timeout applies to each.
+   * The first attempt keeps running unless the second succeeds. If both fail, you get the result of the first, and the
+   * fallback runs once. The signal of the losing attempt is aborted. A result that you do not get is closed if it is a
+   * response, a stream or a disposable. Your `signal` covers both attempts, and the policy's timeout applies to each.
    *
-   * A repeatable call inside another one runs once.
+   * A repeatable call inside another repeatable call runs only once.
    */
   readonly repeatable?: boolean | undefined;
 }
@@ -80,7 +90,7 @@ interface RunOptions<F> extends GuardOptions<F> {
 const RECOVER = Symbol("recover");
 const ON_ERROR = Symbol("onError");
 
-/** Something that the program calls. */
+/** A handle for a dependency that the program calls, such as an API or a database. */
 export class Service {
   /** @internal */
   constructor(
@@ -91,20 +101,24 @@ export class Service {
 
   /**
    * Runs `call` unless the breaker rejects it, and reports the outcome. A rejection is a `RejectedError`. The guard
-   * ends when the call's signal is aborted, even if `call` ignores it.
+   * ends when the call's signal is aborted, even if `call` ignores that signal.
    *
-   * `outcomeOfError` classifies an error. A result that is an HTTP response counts by its status, and is returned
-   * without the fallback. It must come from an HTTP client, or have `status`, `headers` and only such other fields as
-   * `body`. So `{ status, body }` is plain data, and a success.
+   * An error is classified by `outcomeOfError`. A result that is an HTTP response counts by its status, and is returned
+   * without running the fallback. A result is recognized as a response if it comes from an HTTP client, or if it has
+   * `status`, `headers` and otherwise only a response's fields, such as `body`. So `{ status, body }` is plain data,
+   * and a success.
    *
-   * A bare `abort()` does not say whether a timer or a user called it. Inside `call`, it is taken for a deadline if the
-   * call has lasted 90 ms and longer than the latest success, and the fallback then runs.
+   * An `abort()` without a reason does not show whether a timer or a user caused it. If such an abort comes from inside
+   * `call`, it is treated as a missed deadline once the call has lasted 90 ms and longer than the service's latest
+   * successful call. The fallback then runs.
    *
-   * A guard inside `call` for the same service, a parent or an endpoint shares the permit and the worker. Where the
-   * context of `AsyncLocalStorage` is lost, the call counts twice, but the service still recovers.
+   * A nested guard for the same service, a parent or an endpoint shares this call's permit and worker. If the context
+   * of `AsyncLocalStorage` is lost between the two guards, the call counts twice, but the service can still recover.
    *
-   * A trip or a limit neither rejects nor delays an inner guard for the same service or a parent, unless it runs beside
-   * another. That ends once ten calls in a row that would have been rejected have failed.
+   * A nested guard for the same service or a parent is neither rejected nor delayed by a trip or a limit, so that a
+   * transaction can still be rolled back. This exemption does not apply to a nested guard that runs in parallel with
+   * another, or to a breaker that is forced open. It ends after ten consecutive failures of calls that would otherwise
+   * have been rejected.
    */
   guard<T, F = never>(call: (call: Call) => T | PromiseLike<T>, options?: GuardOptions<F>): Promise<T | F> {
     // This is no async function, which would cost each call a second promise.
@@ -122,12 +136,14 @@ export class Service {
   }
 
   /**
-   * Like `guard`, but passes `call` one of the instances. It prefers healthy ones, and those with fewer of this process's
-   * calls in flight. The call runs at most once unless it is `repeatable`, and is rejected only if the service or every
-   * instance rejects it. The list may change between calls. An empty one fails with a `TypeError`.
+   * Like `guard`, but also selects one of the instances and passes it to `call`. It prefers healthy instances, and
+   * those to which this process has fewer calls in flight. The call runs at most once unless it is `repeatable`, and is
+   * rejected only if the service or every instance rejects it. The list may change between calls. An empty list fails
+   * with a `TypeError`.
    *
-   * After a failure, the next choice of the code that awaited it and that of the process prefer another instance. A retry
-   * library counts as that code if your attempt calls this before its first `await`.
+   * After an instance has failed, two choices prefer another one: the next choice of the code that awaited the failed
+   * call, and the next choice in the process. With a retry library, a retry counts as the former only if your function
+   * calls `choose` before its first `await`.
    */
   choose<T, F = never>(
     instances: readonly string[],
@@ -138,8 +154,8 @@ export class Service {
   }
 
   /**
-   * Like `choose`, for a primary with backups. It takes the first instance that neither rejects the call nor clearly
-   * fails. Load, latency and a single failure do not matter.
+   * Like `choose`, but for a primary with backups. It takes the first instance in the list that neither rejects the
+   * call nor keeps failing. Load, latency and a single failure do not affect the choice.
    */
   chooseInOrder<T, F = never>(
     instances: readonly string[],
@@ -238,13 +254,16 @@ export class Service {
   }
 
   /**
-   * Like `guard`, but the policy's `fallback` answers a rejection, a failure or a failed response. `key` names the result
-   * in the cache that all calls to the service share, so it must hold the operation and all that the result depends on.
-   * If the policy has no answer, `fallback` runs, or else the call ends as it would have.
+   * Like `guard`, but uses the fallback that the service's policy configures if the call is rejected, fails or returns
+   * a failed response. If the policy has no answer, the option `fallback` runs. Without that option, the call ends with
+   * its own result or error.
    *
-   * A result is not cached if its key is not a string, or if it contains a `Response` or a stream. Plain objects,
-   * arrays, maps, sets, dates and buffers are copied, and instances of other classes are shared. Strings, keys and
-   * buffers count towards `max_bytes` by their bytes, and any other value as 8 bytes.
+   * `key` identifies the result in a cache that all calls to the service share. It must therefore contain the operation
+   * and everything that the result depends on.
+   *
+   * A result is not cached if its key is not a string, or if the result contains a `Response` or a stream. Plain
+   * objects, arrays, maps, sets, dates and buffers are copied, and instances of other classes are shared. Strings, keys
+   * and buffers count towards `max_bytes` with their size in bytes, and any other value counts as 8 bytes.
    */
   async guardWithPolicy<T, F = never>(
     key: Key,
@@ -284,14 +303,16 @@ export class Service {
   }
 
   /**
-   * Returns p-retry's `shouldRetry` for calls to this service. It allows the retry of a failure while the breaker and the
-   * budget do, and first waits for any `Retry-After`. p-retry then adds its backoff. To retry a failed `fetch`
-   * response, throw an error that has it as its `response`.
+   * Returns a predicate for p-retry's option `shouldRetry`, for calls to this service. The predicate allows the retry
+   * of a failure if the breaker and the retry budget permit it, and first waits for any `Retry-After`. p-retry then
+   * adds its own backoff. To retry a failed `fetch` response, throw an error that has the response in its property
+   * `response`.
    *
    * Retry only calls that may be repeated: reads, or writes with an idempotency key.
    *
-   * While retries of quick failures succeed, each success earns another one. To follow them, this marks the async context,
-   * so call it for each `pRetry`. A shared predicate earns retries only if the guard precedes the attempt's first `await`.
+   * While retries of quick failures succeed, each successful call earns another retry. To track the outcomes of
+   * retries, this method marks the current async context, so call it anew for each `pRetry`. A predicate that is shared
+   * between several `pRetry` calls earns retries only if each attempt calls the guard before its first `await`.
    *
    * If the service or the guarded `fetch` has a `waitMs` above 3000, neither the breaker nor the budget limits retries.
    */

@@ -30,7 +30,10 @@ export class FakeClient extends Client {
     this.fake = fake;
   }
 
-  /** Throws a `RangeError` for a name that the agent rejects, as all methods of the fake do. */
+  /**
+   * Returns the service with this name. Like all methods of the fake, it throws a `RangeError` for an invalid name,
+   * which a real agent would refuse.
+   */
   override service(name: string, options?: WaitOptions): Service {
     checkName(name);
     return super.service(name, options);

@@ -6,18 +6,22 @@ const WAIT_MAX_MS = 365 * 86_400_000;
 
 export interface WaitOptions {
   /**
-   * How long a call waits for a permit before it is rejected, whatever the cause. An adapter's wait overrides the
-   * service's, which overrides the client's. Zero, the default, turns waiting off. `Infinity` is the maximum, a year.
-   * An invalid value throws a `RangeError`.
+   * How long a call waits for a permit before it is rejected. It waits whatever the reason is, such as an open breaker,
+   * `max_concurrent` or `rate_limit`. An adapter's wait overrides the service's, which overrides the client's. Zero,
+   * the default, turns waiting off. The maximum is a year, which `Infinity` also selects. An invalid value throws a
+   * `RangeError`.
    *
-   * Calls wait in the order of their arrival. Jobs, whose wait exceeds 3 s, have a separate queue. A waiting call counts
-   * as one of the `workers` and keeps the process alive. At most 100,000 calls of a client wait. The latency and the
-   * policy's timeout start after the wait. If the agent is lost, calls are released gradually. `close` rejects them.
+   * Calls wait in the order of their arrival. Calls with a wait of over 3 s are jobs, which have a separate queue. A
+   * waiting call counts as one of the `workers`, and keeps the process alive. At most 100,000 calls of a client can
+   * wait. The latency and the policy's timeout start after the wait. If the agent becomes unavailable, the waiting
+   * calls are released gradually. `Client.close` rejects them.
    *
-   * A call's `signal` ends the wait, and the call is not counted. If it times out after a wait, the call is abandoned.
+   * If a call's `signal` is aborted during the wait, the call ends and is not counted. If the call is sent after a wait
+   * and its `signal` then times out, it counts as abandoned.
    *
-   * An inner guard that shares the outer permit does not wait. Before any other waits, its related outer guards give
-   * up their permits, but keep their slots of `max_concurrent`, which their inner calls use in turn.
+   * A nested guard that shares the outer permit does not wait. Before any other nested guard waits, the outer guards
+   * for the same service, a parent or an endpoint give up their permits. They keep their slots of `max_concurrent`,
+   * which their nested calls use one at a time.
    */
   readonly waitMs?: number | undefined;
 }

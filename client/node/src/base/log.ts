@@ -5,7 +5,7 @@ import { inspect } from "node:util";
 
 const REPEAT_MS = 60_000;
 
-/** Receives a message when the agent is lost or returns, and about invalid names and callbacks. */
+/** Receives a message when the agent becomes unavailable or returns, and about invalid names and callbacks. */
 export interface Logger {
   warn(message: string): void;
 }

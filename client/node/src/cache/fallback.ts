@@ -6,12 +6,15 @@ import type { Log } from "../base/log";
 import { text } from "../base/shape";
 import { Snapshot } from "./snapshot";
 
-/** The result of a call with the policy's fallback. */
+/** The result of `Service.guardWithPolicy`. Its `source` says where the value comes from. */
 export type Answer<T> =
   | { readonly source: "fresh" | "default" | "fallback"; readonly value: T }
   | { readonly source: "cached"; readonly value: T; readonly ageMs: number };
 
-/** Identifies a result. Only a string is cached, because a number cannot tell user 7 from product 7. */
+/**
+ * Identifies a result in the cache. Results are cached only under string keys, because a number cannot distinguish user
+ * 7 from product 7.
+ */
 export type Key = string | number | bigint;
 
 export interface Rule {

@@ -14,17 +14,20 @@ export interface ClientInterceptorOptions extends WaitOptions {
 }
 
 /**
- * Returns an interceptor that guards each call. List it last, so that it sees the deadlines and retries of the others.
+ * Returns an interceptor that guards each call. List it last, so that it sees the deadlines and retries of the other
+ * interceptors.
  *
- * A rejection has the status `UNAVAILABLE`, and `rejectionOf` finds it in the error. A deadline or a cancellation ends
- * the wait for a permit. The policy's `timeout` shortens the deadline of unary calls only. A call whose channel is
- * closed while it awaits its permit or an earlier interceptor also ends with `UNAVAILABLE`, and is not counted.
+ * A rejected call has the status `UNAVAILABLE`, and `rejectionOf` finds the rejection in its error. A deadline or a
+ * cancellation ends the wait for a permit. The policy's `timeout` shortens the deadline of unary calls only. If a
+ * call's channel is closed while the call waits for its permit or for an earlier interceptor, the call also ends with
+ * `UNAVAILABLE`, and is not counted.
  *
- * A stream's latency is the time to its headers, and it is a success if it is still open a second later. A cancelled
- * upload, and a message that is invalid or too large, do not count against the service.
+ * A stream's latency is the time to its headers, and the stream counts as a success if it is still open a second later.
+ * A cancelled upload, and a message that is invalid or too large, do not count against the service.
  *
- * The balancing policy `breakerd` chooses among the connected addresses as `Service.choose` does. A call counts once for
- * its service, and each attempt for the weight of its address. Calls without this interceptor use round robin.
+ * The load balancing policy `breakerd` chooses among the connected addresses as `Service.choose` does. A call counts
+ * once for its service, and each of its attempts counts for the weight of the address that it used. Calls without this
+ * interceptor are balanced by round robin.
  */
 export function clientInterceptor(client: Client, options: ClientInterceptorOptions = {}): Interceptor {
   if (!hasMethod(client, "service")) throw new TypeError("clientInterceptor needs a Client as its first argument");

@@ -11,8 +11,8 @@ import { serviceOf } from "./method";
 const STANDARD_SERVICES = /^grpc\.(health|reflection)\./;
 
 /**
- * Returns an interceptor that runs each call as one request, as `withRequest` does, until the call ends. It also tells
- * the agent which services this process handles, except health and reflection.
+ * Returns an interceptor that gives each call its own request scope, as `withRequest` does, until the call ends. It
+ * also tells the agent which gRPC services this process handles, except for the health and reflection services.
  */
 export function serverInterceptor(client: Client): ServerInterceptor {
   if (!hasMethod(client, "serves")) throw new TypeError("serverInterceptor needs a Client as its argument");

@@ -45,8 +45,9 @@ export function attributeToCaller(error: unknown): void {
 }
 
 /**
- * Returns the rejection that an error is, or that it keeps: as its cause, in any other property, or in a list of errors.
- * An error that keeps only the message, as Elasticsearch's does, has none.
+ * Finds the rejection behind an error. That is the error itself, or a `RejectedError` that it holds as its cause, in
+ * any other property, or in a list of errors. Returns `undefined` if there is none. That includes errors that keep only
+ * the rejection's message, as Elasticsearch's do.
  */
 export function rejectionOf(error: unknown): RejectedError | undefined {
   const errors = new Set(isObject(error) ? [error] : []);
@@ -76,20 +77,23 @@ export function asksForPause(answer: unknown): boolean {
 }
 
 /**
- * Classifies an error by the innermost of its causes that has a meaning.
+ * Classifies an error by the innermost of its causes that one of these rules recognizes.
  *
- * - Another guard's `RejectedError` is not counted. Neither is a framework's control flow, such as Next.js's `redirect`
- *   and `notFound` or BullMQ's `DelayedError`, which runs no fallback.
+ * - Another guard's `RejectedError` is not counted. Neither is an error that a framework uses for control flow, such as
+ *   Next.js's `redirect` and `notFound` or BullMQ's `DelayedError`. No fallback runs for the latter kind.
  * - A `TimeoutError`, a code such as `ETIMEDOUT`, and a plain `Error` that says "timeout", "timed out" or "deadline"
- *   are timeouts. An `AbortError` abandons the call.
+ *   are timeouts. An `AbortError` counts as abandoned.
  * - An HTTP or gRPC status, as in the errors of axios, got and grpc-js, counts as that status.
- * - Throttling errors of the AWS SDK count by their codes. So do the errors of pg, Postgres.js, mysql2, ioredis and
- *   node-redis, also inside those of Prisma, Sequelize, Knex and Drizzle. A driver's error without a `name` or a code
- *   is recognized by its class, message or stack. That guess is deprecated, and `classify` replaces it.
- * - MongoDB's errors count by the server's code. Mongoose's validation errors and missing cloud credentials are ignored.
- * - A full connection pool is a timeout of the kind `pool_timeout`, which is excused while the service answers.
- * - A failed name lookup, a missing route and a lack of sockets are failures of this host alone.
- * - Anything else is a failure. A policy's `ignore` matches its class, `name` and `code`.
+ * - Throttling errors of the AWS SDK are classified by their codes. So are the errors of pg, Postgres.js, mysql2,
+ *   ioredis and node-redis, even if Prisma, Sequelize, Knex or Drizzle has wrapped them. A driver's error without a
+ *   `name` or a code is recognized by its class, message or stack. That heuristic is deprecated, so use the option
+ *   `classify` for such errors.
+ * - MongoDB's errors are classified by the server's code. Mongoose's validation errors and missing cloud credentials
+ *   are ignored.
+ * - A full connection pool is a timeout of the kind `pool_timeout`, which does not count against the service while the
+ *   service answers other calls.
+ * - A failed name lookup, a missing route and a lack of sockets are failures on this host only.
+ * - Anything else is a failure. A policy's `ignore` list can match the error's class, `name` and `code`.
  */
 export function outcomeOfError(error: unknown, depth = 0): Outcome {
   try {

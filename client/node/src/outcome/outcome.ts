@@ -2,9 +2,9 @@
 
 import { hasMethod, isObject, property } from "../base/shape";
 
-/** The report of a call. */
+/** Describes how a call ended, as it is reported to the agent. */
 export interface Outcome {
-  /** `cancelled` is a call that was not made. `abandoned` is one whose caller stopped waiting. */
+  /** How the call ended. `cancelled` means that it was not made, and `abandoned` that its caller stopped waiting. */
   readonly result: (typeof SEVERITY)[number];
   /** Names a failure, such as `connect` or `http_503`. */
   readonly kind?: string;

@@ -1,14 +1,17 @@
-/** Why a call was not made. */
+/** Describes why a call was rejected. A rejected call is never sent. */
 export interface Rejection {
   /** The service whose breaker rejected the call: the one called, or an ancestor. */
   readonly service: string;
   /** The state of that breaker, such as `open`, `half_open` or `ramping`. */
   readonly state: string;
-  /** Identifies the reason, such as `failure_rate`. */
+  /** Identifies the reason, such as `failure_rate` or `rate_limited`. */
   readonly code: string;
-  /** Describes the reason for people. */
+  /** A human-readable description of the reason. */
   readonly reason: string;
-  /** `own`, `operator`, `cluster` or `hearsay`. */
+  /**
+   * What the rejection is based on: `own` for this host's calls, `cluster` for the calls of this host and its peers,
+   * `hearsay` for the peers' reports alone, or `operator` for an override or a drill.
+   */
   readonly evidence: string;
   /** The milliseconds until the call may be retried, if known. */
   readonly retryAfterMs: number | undefined;

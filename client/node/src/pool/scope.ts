@@ -99,11 +99,13 @@ function prefixesOf(name: string): string[] {
 }
 
 /**
- * Runs `work` as one request, and returns its result. Once a service has answered the request, a recovery or an overload
- * allows its next 50 calls to that service within 30 s. An open breaker, an override and the other limits still apply.
+ * Runs `work` in a request scope, so that all its calls belong to one request, and returns its result. Once a service
+ * has answered one of these calls, the request's later calls are allowed even while that service is recovering or
+ * overloaded. This applies to 50 calls to each service, within 30 s of its first answer. An open breaker, an override,
+ * `max_concurrent`, `rate_limit`, the worker pool and the limit on hanging calls can still reject them.
  *
- * The scope ends when `work` returns or its promise settles, also for tasks that keep running. Inside another request,
- * this joins that one.
+ * The scope ends when `work` returns or its promise settles, even for tasks that keep running. Inside another request
+ * scope, `work` joins that scope.
  */
 export function withRequest<T>(work: () => PromiseLike<T>): Promise<T>;
 export function withRequest<T>(work: () => T): T;
