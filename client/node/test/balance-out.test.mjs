@@ -177,7 +177,7 @@ for (const pool of [{ family: 4 }, { autoSelectFamily: false, keepAlive: false }
     assert.ok((await site.chosen()).includes("127.0.0.2 failure"));
   });
 
-test("an agent with a local address makes no tests, and ignores that an address is out", async (context) => {
+test("an agent with a local address neither tests nor avoids broken addresses", async (context) => {
   const site = await withAgent("http", { localAddress: "127.0.0.1" })(context, 2);
   await site.weigh([1e-6, 1], TESTED);
   assert.equal(await repeat(3, site.get), "111");

@@ -124,7 +124,7 @@ test("only safe or marked requests are repeated, with their original arguments",
   assert.equal((await site.guard({ balance: true })(site.url, { repeatable: true })).status, 500);
 });
 
-test("a reset is repeated, but not a final answer, a broken body, or without another address", async (context) => {
+test("a reset is repeated at another address, unlike final answers and broken bodies", async (context) => {
   const site = await start(context, "http", 2);
   site.script((response) => response.destroy());
   assert.equal(await site.get(), "200");

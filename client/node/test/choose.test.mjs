@@ -101,7 +101,7 @@ for (const [kind, weight, options] of [
     assert.deepEqual(await lines(/^testing.*/), ["testing pay a", "testing pay a"]);
   });
 
-test("an ordered list, a retry and a rejected call make no test, and a suspect gets none", async (context) => {
+test("ordered lists, retries, rejected calls and suspect instances cause no test call", async (context) => {
   const { client, pay, open, push, lines } = await withWeights(context, `test pay a\n${EQUAL}`, { revision: 7 });
   const ask = (more = "") => (push(`${more}out pay a\ntest pay a\n${EQUAL}`), client.flush());
   await repeat(20, () => pay.choose(BOTH, echo));
@@ -221,7 +221,7 @@ test("concurrent retries each prefer another instance, unless it is far worse", 
   assert.equal(await pay.choose(["a", "sick"], echo), "a");
 });
 
-test("the local breaker opens only if all instances fail, and a backup can close it", async (context) => {
+test("the local breaker opens only if all instances fail, until a backup succeeds", async (context) => {
   const { pay } = await startAgent(context, { isAway: true, localBreaker: { failures: 2 } });
   const advance = stopClock(context);
   const chosen = async (times, call) => (await repeat(times, () => pay.chooseInOrder(BOTH, call, described))).join(" ");

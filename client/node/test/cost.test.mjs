@@ -54,7 +54,7 @@ async function startFullAgent(context) {
   return { agent, send, drop, countCancelled };
 }
 
-test("a request in an agent's queue reads neither the requests before it nor other queues", async (context) => {
+test("a queued request scans neither earlier requests nor other queues", async (context) => {
   const { agent, send, drop } = await startFullAgent(context);
   let reads = 0;
   for (let host = 2; host < 100; host++) send(`http://127.0.0.${host}:1`);
@@ -192,7 +192,7 @@ test("a response that has arrived in full needs neither a copy nor a signal", as
   );
 });
 
-test("a response that can still fail is observed, although a body has arrived in full", async (context) => {
+test("a response that can still fail is observed despite a fully received body", async (context) => {
   const { url, agent, breakAll } = await startBodies(context);
   const senders = {
     "a corrupt body": () => fetch(`${url}/corrupt`),

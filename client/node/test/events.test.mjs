@@ -60,7 +60,7 @@ test("an idle local breaker becomes half-open", async (context) => {
   assert.equal(await pay.state(), "half_open");
 });
 
-test("an open service is followed while idle, and is half-open once the agent is lost", async (context) => {
+test("an idle open service is followed, and turns half-open without the agent", async (context) => {
   const { client, pay, send, verbs, kill } = await startAgent(context, { localBreaker: { waitMs: 600_000 } });
   const [states, later] = [[], performance.now() + 7_200_000];
   client.listen(({ to }) => states.push(to));

@@ -215,7 +215,7 @@ test("a stalled body counts against the service", async (context) => {
   assert.equal(await agent.results(2), "abandoned,timeout");
 });
 
-test("the policy's timeout ends the stalled body of an error, and one that is read late", async (context) => {
+test("the policy's timeout ends stalled error bodies and bodies read late", async (context) => {
   const { url, agent, guarded } = await start(context, { timeoutMs: 300 });
   const [failed, late] = [await guarded(`${url}/stalled-503`), await guarded(`${url}/stalled`)];
   await assert.rejects(failed.text(), { name: "TimeoutError" });

@@ -83,7 +83,7 @@ test("a replica that is out keeps its weight, and is not tested", async (context
   assert.doesNotMatch(agent.received.join(), /testing/);
 });
 
-test("a frozen replica of three takes a third of the unguarded calls, and one guarded call", async (context) => {
+test("a frozen replica gets only one guarded call, but its full unguarded share", async (context) => {
   const { guarded, plain, replicas, connectAll } = await start(context, new FakeClient());
   await connectAll();
   const [frozen] = replicas;
@@ -101,7 +101,7 @@ test("a frozen replica of three takes a third of the unguarded calls, and one gu
   }
 });
 
-test("a frozen call becomes overdue and times out, but an open stream has no latency", async (context) => {
+test("a frozen call becomes overdue and times out, unlike an open stream", async (context) => {
   const agent = await withWeights(context, 50);
   const { guarded, replicas, addresses, connectAll } = await start(context, agent.client);
   await connectAll();

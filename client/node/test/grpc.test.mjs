@@ -86,7 +86,7 @@ for (const [mode, options] of Object.entries(MODES)) {
   });
 }
 
-test("a rejection is UNAVAILABLE, reveals its reason, and is no failure of an outer guard", async (context) => {
+test("a rejection is UNAVAILABLE with its reason, and fails no outer guard", async (context) => {
   const client = new FakeClient();
   const { guarded, calls } = await start(context, client);
   client.openBreaker("pay");
@@ -226,7 +226,7 @@ test("a deadline after a wait is no timeout of the service", async (context) => 
   assert.deepEqual([(await running).code, await agent.results()], [DEADLINE_EXCEEDED, "abandoned"]);
 });
 
-test("a closed channel returns the permit, and throws to a later call as without the guard", async (context) => {
+test("a closed channel returns the permit, and later calls throw as usual", async (context) => {
   const agent = await startAgent(context, { permits: "required" });
   const { guarded, channel } = await start(context, agent.client);
   const running = guarded("unary", "0");
@@ -255,7 +255,7 @@ const listing = (codes) => (options, nextCall) =>
   });
 
 for (const [mode, options] of Object.entries(MODES)) {
-  test(`a call that is allowed ${mode} fails once and uncounted if its channel has closed`, async (context) => {
+  test(`a call allowed ${mode} fails once, uncounted, on a closed channel`, async (context) => {
     const agent = await startAgent(context, options);
     for (const kind of KINDS) {
       for (const delays of [[startingAfter(Promise.resolve())], [startingInNextTick]]) {
@@ -279,7 +279,7 @@ for (const [mode, options] of Object.entries(MODES)) {
     }
   });
 
-  test(`a call that is allowed ${mode} fails once and uncounted if a later interceptor throws`, async (context) => {
+  test(`a call allowed ${mode} fails once, uncounted, if a later interceptor throws`, async (context) => {
     const agent = await startAgent(context, options);
     const { guarded, channel } = await start(context, agent.client);
     const fail = () => assert.fail("no token");

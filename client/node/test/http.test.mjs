@@ -69,7 +69,7 @@ test("a response keeps its properties, and counts although nobody reads it", asy
   assert.deepEqual(await results(3), ["success", "success", "timeout"]);
 });
 
-test("a response that the application breaks off is a failure, unlike one that the client leaves", async (context) => {
+test("a response destroyed by the application is a failure, unlike a client's disconnect", async (context) => {
   const { url, results } = await start(context, (app, fake) => {
     app.use(guardRoute(fake.service("pay")));
     app.get("/broken", (request, response, next) => response.write("x", () => next(new Error("db"))));

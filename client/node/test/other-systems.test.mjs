@@ -42,7 +42,7 @@ async function makeCalls() {
 }
 
 for (const platform of ["win32", "darwin"]) {
-  test(`${platform}: calls are allowed with one warning, and the local breaker and the fake reject`, () => {
+  test(`${platform}: calls pass with one warning; local breaker and fake still reject`, () => {
     const { endings, warnings } = runOn(platform, makeCalls);
     const allowed = ["Error", "Error", "Error"];
     const tripped = ["Error", "Error", "RejectedError"];

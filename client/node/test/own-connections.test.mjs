@@ -54,7 +54,7 @@ test("a repeatable request gets its second attempt after a dead connection", asy
   assert.equal(await site.agent.results(3), "success,cancelled,success");
 });
 
-test("an outer guard's timeout in the queue counts only behind a call without an answer", async (context) => {
+test("an outer guard's queue timeout counts only behind an unanswered call", async (context) => {
   for (const [hasAnswer, kind] of [
     [true, ""],
     [false, "pool_timeout"],

@@ -33,7 +33,7 @@ test("a held call keeps its worker and asks again unseen, also with mock timers"
   assert.deepEqual(events, []);
 });
 
-test("a held call keeps the process alive until its caller leaves, and does not count", async (context) => {
+test("a held call keeps the process alive until cancelled, and is not counted", async (context) => {
   const { client, pay, pool, questions, results } = await startHolding(context, 60e6);
   const handler = context.mock.fn();
   const { url } = await serve(context, (request, response) => guardRoute(pay)(request, response, handler));

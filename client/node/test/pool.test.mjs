@@ -51,7 +51,7 @@ test("an older agent turns the rule off", async (context) => {
   assert.equal(running.length, 5);
 });
 
-test("waiting calls can leave, their names take turns, and a fan-out is released once it settles", async (context) => {
+test("the pool's queue allows cancelling, alternates names and releases a settled fan-out", async (context) => {
   const { client, send, pool } = await startPool(context, { workers: 16 });
   send("limits\tpay\tenforce\t0\t3000\t60000000\t0");
   await client.flush();
@@ -76,7 +76,7 @@ test("waiting calls can leave, their names take turns, and a fan-out is released
   await noTimerIsLeft();
 });
 
-test("a new service waits for the agent's first limits, and reports what it has adopted", async (context) => {
+test("a new service awaits, adopts and reports the agent's first limits", async (context) => {
   for (const [line, learned] of [
     ["limits new off 0 50 2000 7", "50,2000,7"],
     ["limits new off 0", "0,0,0"],
@@ -148,7 +148,7 @@ test("the size comes from the option or the environment", async (context) => {
   assert.throws(() => new Client({ socket: "absent", workers: 0 }), RangeError);
 });
 
-test("a call frees its worker if its result, its error or a callback cannot be evaluated", async (context) => {
+test("a call frees its worker if evaluating its result, error or callback throws", async (context) => {
   const { pay, pool } = await startPool(context);
   const broken = () => {
     throw new Error("broken");

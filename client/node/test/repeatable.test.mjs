@@ -220,7 +220,7 @@ test("attempts for lateness stop when they do not win", async (context) => {
   assert.equal((await repeats()).length, 5);
 });
 
-test("neither a probe nor a recovering service is repeated, and a denied call asks again", async (context) => {
+test("calls during recovery are not repeated, and a refused second attempt asks again", async (context) => {
   const { call, push } = await start(context, { isTaught: true });
   const decide = (state, mayRetry = 1) => push(`decision pay d 1000000 0 ${mayRetry} none 1  ${state}`);
   await decide("closed", 0);

@@ -81,7 +81,7 @@ test("an expired wait is one rejection, also with an older agent", async (contex
   }
 });
 
-test("an adapter's wait keeps the process alive until its caller leaves, and does not count", async (context) => {
+test("an adapter's wait keeps the process alive until cancelled, and is not counted", async (context) => {
   const { client, pay, state, results } = await startLimited(context, { waitMs: 0 });
   const [handler, waitMs] = [context.mock.fn(), 60_000];
   const { url } = await serve(context, (request, response) => guardRoute(pay, { waitMs })(request, response, handler));
@@ -176,7 +176,7 @@ for (const [name, sizes] of Object.entries({ worker: { workers: 4 }, connection:
   });
 }
 
-test("calls without a wait are sent if they await a permit or weights at closing", async (context) => {
+test("closing still sends calls without waitMs that await a permit or weights", async (context) => {
   const { client, pay } = await startAgent(context, { permits: "required", revision: 5 });
   const calls = [pay.guard(() => "made"), pay.choose(["made"], (instance) => instance)];
   await client.close();
