@@ -25,7 +25,7 @@ use tokio_util::sync::CancellationToken;
 use crate::checks::{self, Pinger};
 use crate::clock::Clock;
 use crate::config::Config;
-use crate::core::guards::Guards;
+use crate::core::switches::RuleSwitches;
 use crate::counters::Counters;
 use crate::datagram::Datagrams;
 use crate::driver::{self, Driver, Identity, LogFilter, Outlets};
@@ -62,7 +62,7 @@ pub struct Seams<L> {
     /// Started together with the agent.
     pub clock: Clock,
     /// The safeguards of the cluster's judgement. All are on, except in simulations that prove one is needed.
-    pub guards: Guards,
+    pub switches: RuleSwitches,
     pub observer: Option<Observer>,
     /// Shared memory with the agent's decisions. Without it, clients ask before each call.
     pub page: Option<Page>,
@@ -126,7 +126,7 @@ pub async fn run<L: Listener>(
         fleet,
         identity,
         clock,
-        guards,
+        switches,
         observer,
         page,
         http,
@@ -165,7 +165,7 @@ pub async fn run<L: Listener>(
     let notices = Arc::new(Notices::default());
 
     let health = if gossip.is_some() { GossipHealth::Running } else { GossipHealth::Off };
-    let state = Driver::new(config.clone(), identity.clone(), health, guards, outlets)
+    let state = Driver::new(config.clone(), identity.clone(), health, switches, outlets)
         .with_counters(counters.clone(), gossip.as_ref().map(|seam| seam.datagrams.clone()))
         .with_notices(notices.clone());
     let state = state.with_keys(gossip.as_ref().and_then(|seam| seam.keys.clone()));

@@ -64,13 +64,13 @@ use crate::core::calls::progress::Progress;
 use crate::core::calls::wait::WaitClass;
 use crate::core::cluster::overrides::{OverrideRegister, Replicator};
 use crate::core::drill::{Drill, Drills, WeeklySchedule};
-use crate::core::guards::Guards;
 use crate::core::instances::Instances;
 use crate::core::name::{HostId, ServiceName};
 use crate::core::proxy::Proxies;
 use crate::core::registry::{PERMITS_MAX, Registry, Settings};
 use crate::core::services::permits::PermitId;
 use crate::core::services::{OpenEnds, SERVICES_MAX};
+use crate::core::switches::RuleSwitches;
 use crate::core::time::MonoTime;
 use crate::core::warnings::Warnings;
 use crate::counters::Counters;
@@ -278,7 +278,7 @@ impl Driver {
         config: Arc<Config>,
         identity: Identity,
         gossip: GossipHealth,
-        guards: Guards,
+        switches: RuleSwitches,
         outlets: Outlets,
     ) -> Self {
         let mut rng = StdRng::from_seed(identity.seed);
@@ -287,7 +287,7 @@ impl Driver {
             permits_max: PERMITS_MAX,
             open_ends: OpenEnds::InTime,
             index_seed: rng.next_u64(),
-            cluster: engine::settings(&config, &identity, gossip, guards),
+            cluster: engine::settings(&config, &identity, gossip, switches),
         };
         let mut driver = Self {
             connections: BTreeMap::new(),

@@ -307,7 +307,7 @@ impl<'a> Replay<'a> {
             failure_rate_pct: Rate::of(counts.failed, counts.total).filter(|_| counts.total >= minimum).map(percent),
             retry_after_ms: breaker
                 .state()
-                .refuses_until()
+                .open_until()
                 .map(|until| u64::try_from(until.since(self.now).as_nanos().div_ceil(1_000_000)).unwrap_or(u64::MAX)),
             reason: breaker.reason().map(ToString::to_string),
         }

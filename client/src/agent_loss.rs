@@ -42,7 +42,7 @@ pub(crate) struct LossAlarm {
 
 impl OnAgentLoss {
     /// Returns the rejection, if any, for a call that the agent did not answer.
-    pub(crate) fn refuses(self, now: Instant, why: &AskError, last: &LastRejection) -> Option<Rejected> {
+    pub(crate) fn rejects(self, now: Instant, why: &AskError, last: &LastRejection) -> Option<Rejected> {
         match self {
             _ if !is_loss(why) => None,
             Self::Open => None,
@@ -70,7 +70,7 @@ impl LastRejection {
         *self.0.lock().unwrap_or_else(PoisonError::into_inner) = None;
     }
 
-    pub(crate) fn refused(&self, now: Instant, rejected: Rejected) {
+    pub(crate) fn record_rejection(&self, now: Instant, rejected: Rejected) {
         *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Some((now, rejected));
     }
 
@@ -137,12 +137,12 @@ mod tests {
         let (gone, last) = (AskError::QueueFull, LastRejection::default());
         let wrong = AskError::Failed(Failure { code: FailureCode::InvalidName, text: String::new() });
         let ttl = Duration::from_secs(10);
-        let refuses = |mode: OnAgentLoss, after, why| mode.refuses(now + after, why, &last).is_some();
+        let refuses = |mode: OnAgentLoss, after, why| mode.rejects(now + after, why, &last).is_some();
         assert!(!refuses(OnAgentLoss::Open, Duration::ZERO, &gone));
         assert!(refuses(OnAgentLoss::Closed, Duration::ZERO, &gone));
         assert!(!refuses(OnAgentLoss::Closed, Duration::ZERO, &wrong), "the name will never be guarded");
         assert!(!refuses(OnAgentLoss::LastKnown(ttl), Duration::ZERO, &gone), "nothing is known");
-        last.refused(now, Rejected::by_page(Word::NOBODY, 0));
+        last.record_rejection(now, Rejected::by_page(Word::NOBODY, 0));
         assert!(refuses(OnAgentLoss::LastKnown(ttl), ttl - Duration::from_nanos(1), &gone));
         assert!(!refuses(OnAgentLoss::LastKnown(ttl), ttl, &gone));
         last.granted();
@@ -161,7 +161,7 @@ mod tests {
             number: None,
             judged: None,
         };
-        last.refused(now, Rejected::with_reason(rejection));
+        last.record_rejection(now, Rejected::with_reason(rejection));
         for (age, left) in [(0, 5), (2, 3), (9, 0)] {
             let rejected = last.known_within(now + Duration::from_secs(age), Duration::MAX).unwrap();
             assert_eq!((&*rejected.code(), rejected.retry_after()), ("failure_rate", Some(Duration::from_secs(left))));

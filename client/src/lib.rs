@@ -15,7 +15,7 @@
 //! ```
 //!
 //! Without an agent, or with one that is stopped, full or confused, calls go ahead: [`Client::acquire`] returns a permit
-//! whose [`Permit::standing`] is [`Standing::Unguarded`], and [`Client::counters`] counts it. A busy application is not a
+//! whose [`Permit::standing`] is [`Fixtureing::Unguarded`], and [`Client::counters`] counts it. A busy application is not a
 //! lost agent: while the agent's heartbeat continues, its refusals and limits hold, however late its answers are read.
 //! [`Client::with_local_breaker`] adds a small breaker in the process for the time without an agent.
 //!

@@ -81,7 +81,7 @@ impl Cluster {
                     keyring: Arc::clone(&keyrings[scenario.topology.pool_of(number).unwrap_or(0)]),
                     fleet_keyring: fleet_keyring.clone(),
                     given: given.clone(),
-                    guards: run.scenario.guards,
+                    switches: run.scenario.switches,
                     clock_ahead_ms: scenario.clock_ahead_ms(number),
                     has_batches: scenario.has_batches,
                     is_polled: scenario.is_operated(),

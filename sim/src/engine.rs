@@ -307,7 +307,7 @@ impl<'a> Engine<'a> {
             partitions: findings.partitions,
             faults,
             invariants,
-            openings: findings.openings,
+            openings: findings.trips,
             metrics,
             unexpected: Vec::new(),
             counters,

@@ -26,7 +26,7 @@ use std::time::Duration;
 use breaker_agent::checks::Pinger;
 use breaker_agent::clock;
 use breaker_agent::config::Config;
-use breaker_agent::core::guards::Guards;
+use breaker_agent::core::switches::RuleSwitches;
 use breaker_agent::daemon::{self, GossipSeam, Persistence, Reload, Runner, Seams};
 use breaker_agent::driver::Identity;
 use breaker_agent::gossip::{GivenPeer, Membership};
@@ -104,7 +104,7 @@ pub struct AgentSetup {
     /// The static peer list, including this host; `None` for discovery by gossip.
     pub given: Option<Arc<[GivenPeer]>>,
     /// Which protections are on.
-    pub guards: Guards,
+    pub switches: RuleSwitches,
     /// How far the wall clock is ahead, in milliseconds.
     pub clock_ahead_ms: i64,
     /// Whether the agent's status is read with its counters.
@@ -368,7 +368,7 @@ impl Host {
         let gossip = config.gossip.on.value.then(|| self.gossip(agent)).transpose()?;
         let observer = Some(self.observer(identity.incarnation));
         self.around.world.host_changed(self.number, self.around.clock.now(), HostChange::Started);
-        let (clock, guards) = (clock::Clock::start(), agent.guards);
+        let (clock, switches) = (clock::Clock::start(), agent.switches);
         let memory =
             self.setup.disk.as_ref().map(|disk| Persistence::in_memory(disk, &identity.node, identity.born_ms));
         let seams = Seams {
@@ -377,7 +377,7 @@ impl Host {
             fleet: config.fleet.as_ref().map(|_| self.fleet(agent)).transpose()?,
             identity,
             clock,
-            guards,
+            switches,
             observer,
             page: None,
             http: Doors::default(),
@@ -477,8 +477,8 @@ impl Host {
     fn connector(self: &Arc<Self>, user: u32) -> Connector {
         let host = Arc::downgrade(self);
         Connector::new(move || {
-            let opening = host.upgrade().map(|host| host.dial(user));
-            async move { opening.unwrap_or_else(|| Err(io::ErrorKind::NotFound.into())) }
+            let cluster_trip = host.upgrade().map(|host| host.dial(user));
+            async move { cluster_trip.unwrap_or_else(|| Err(io::ErrorKind::NotFound.into())) }
         })
     }
 

@@ -126,7 +126,7 @@ impl Percentiles {
 impl Story {
     fn is_reported_by(&self, peer_report: &PeerReport) -> bool {
         let digest = &peer_report.digest;
-        let is_open = digest.flags.standing || digest.state == StateKind::Open;
+        let is_open = digest.flags.tripped || digest.state == StateKind::Open;
         is_open && digest.service == self.service && peer_report.host.as_str() == node_name(self.host)
     }
 }

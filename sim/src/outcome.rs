@@ -64,7 +64,7 @@ pub struct Outcome {
     pub invariants: Vec<InvariantOutcome>,
     /// Which breakers opened, and by what.
     #[serde(default)]
-    pub openings: Vec<OpeningOutcome>,
+    pub openings: Vec<TripOutcome>,
     /// What was measured, by name; `None` where the run had nothing of the sort.
     pub metrics: BTreeMap<String, Option<f64>>,
     /// Bounds of metrics that were not met.
@@ -164,7 +164,7 @@ pub struct InvariantOutcome {
 
 /// Breakers of one service that opened for the same sort of reason.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct OpeningOutcome {
+pub struct TripOutcome {
     pub service: String,
     /// What opened them.
     pub by: OpenedBy,
@@ -188,7 +188,7 @@ pub enum OpenedBy {
     Cluster,
 }
 
-impl fmt::Display for OpeningOutcome {
+impl fmt::Display for TripOutcome {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { service, by, times, hosts, first_s, reason } = self;
         let by = match by {

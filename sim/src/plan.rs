@@ -11,7 +11,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use breaker_agent::config::Config;
-use breaker_agent::core::guards::Guards;
+use breaker_agent::core::switches::RuleSwitches;
 use breaker_client::wire::Action;
 
 use application::Application;
@@ -50,9 +50,9 @@ pub struct Scenario {
     /// Upper bounds of metrics by name (`brownout_goodput`: a lower one). Times in seconds.
     pub expect: BTreeMap<String, f64>,
     /// Which protections the agents have; all, unless a scenario is to show what happens without one.
-    pub guards: Guards,
+    pub switches: RuleSwitches,
     /// Guards that the scenario switches and agents do not have any more.
-    pub gone_guards: Vec<&'static str>,
+    pub retired_rules: Vec<&'static str>,
     /// Whether each host has a disk, from which its agent restores its state after a restart.
     pub saved_state: bool,
     /// Whether a run is compared with its unguarded twin.
@@ -358,8 +358,8 @@ impl Scenario {
             applications: Vec::new(),
             faults: Vec::new(),
             expect: BTreeMap::new(),
-            guards: Guards::ON,
-            gone_guards: Vec::new(),
+            switches: RuleSwitches::ON,
+            retired_rules: Vec::new(),
             saved_state: false,
             has_twin: false,
             judges_choice: false,

@@ -40,7 +40,6 @@ pub(crate) mod ledger;
 mod listings;
 mod metrics;
 mod odds;
-mod openings;
 mod oracle;
 pub(crate) mod overrides;
 mod per_host;
@@ -58,6 +57,7 @@ mod state;
 mod timeline;
 mod trace_events;
 mod trickle;
+mod trips;
 pub(crate) mod truth;
 mod twin_figures;
 mod views;
@@ -276,7 +276,7 @@ impl World {
             invariants: state.judge.verdicts().into_iter().chain([views.invariant(), names]).collect(),
             warnings: metrics::warnings(&state.facts),
             wrong_views: views.into_wrong_views(),
-            openings: state.openings.outcomes(&state.facts),
+            trips: state.trips.outcomes(&state.facts),
             bit: state.bit.clone(),
             series: state.plots.series(&state.facts, at, state.timeline.bands(&state.facts, at)),
         }

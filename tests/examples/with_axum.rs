@@ -24,7 +24,7 @@ use tower::ServiceBuilder;
 async fn main() -> Result<(), Box<dyn Error>> {
     let client = Client::connect_default();
     let breaker = BreakerLayer::named(client, "shop/pay");
-    let guard = ServiceBuilder::new().layer(HandleErrorLayer::new(refuse)).layer(breaker);
+    let guard = ServiceBuilder::new().layer(HandleErrorLayer::new(reject)).layer(breaker);
     let shop = Router::new()
         .route("/pay", get(async || StatusCode::BAD_GATEWAY).layer(guard))
         .route("/health", get(async || "well"));
@@ -45,7 +45,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
 }
 
 /// What a caller is told instead of an answer of the handler.
-async fn refuse(error: CallError<Infallible>) -> Response {
+async fn reject(error: CallError<Infallible>) -> Response {
     let wait = match &error {
         CallError::Rejected(refused) => refused.retry_after().unwrap_or_default().as_secs() + 1,
         _ => 1,

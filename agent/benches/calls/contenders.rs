@@ -57,7 +57,7 @@ pub(crate) fn rows(socket: &Path) -> Vec<Row> {
         ("the library measures it", on(|client, times| Box::pin(closed(client, "timed", times)))),
         ("choosing among 12 instances", on(|client, times| Box::pin(chosen(client, times)))),
         ("2 threads, each", two_threads(&runtime, &client)),
-        ("refused", on(|client, times| Box::pin(refused(client, times)))),
+        ("refused", on(|client, times| Box::pin(rejected(client, times)))),
         ("layer of tower, added", layered(&runtime, &client)),
         (RECLOSER, recloser()),
         ("failsafe", failsafe()),
@@ -141,7 +141,7 @@ async fn chosen(client: Client, times: u64) -> Duration {
     began.elapsed()
 }
 
-async fn refused(client: Client, times: u64) -> Duration {
+async fn rejected(client: Client, times: u64) -> Duration {
     let service = client.service("dead");
     let began = Instant::now();
     for _ in 0..times {

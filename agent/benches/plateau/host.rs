@@ -11,9 +11,9 @@ use std::time::Duration;
 use breaker_agent::config::Config;
 use breaker_agent::core::cluster::peers::Channel;
 use breaker_agent::core::digest::{Liveness, PeerReport};
-use breaker_agent::core::guards::Guards;
 use breaker_agent::core::members::{MemberView, PeerAgent};
 use breaker_agent::core::name::{HostId, ServiceName};
+use breaker_agent::core::switches::RuleSwitches;
 use breaker_agent::core::time::MonoTime;
 use breaker_agent::driver::{Driver, Identity, Outlets};
 use breaker_agent::mail::{GossipNews, Mail, Published, SavePart, SavedPage};
@@ -200,7 +200,7 @@ fn driver(workload: Workload) -> (Driver, watch::Receiver<Published>) {
     let identity =
         Identity { node: "bench".to_owned(), incarnation: 1, born_ms: 1_800_000_000_000, ..Identity::default() };
     let gossip = if workload.peers > 0 { GossipHealth::Running } else { GossipHealth::Off };
-    (Driver::new(config, identity, gossip, Guards::ON, outlets), published)
+    (Driver::new(config, identity, gossip, RuleSwitches::ON, outlets), published)
 }
 
 fn peer(number: usize) -> MemberView {

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use breaker_agent::clock::Clock;
 use breaker_agent::config::Config;
-use breaker_agent::core::guards::Guards;
+use breaker_agent::core::switches::RuleSwitches;
 use breaker_agent::daemon::{self, Seams};
 use breaker_agent::driver::Identity;
 use breaker_agent::http::Doors;
@@ -53,7 +53,7 @@ pub(crate) fn agent(socket: PathBuf, config: Config) {
             gossip: None,
             identity,
             clock: Clock::of_host(),
-            guards: Guards::ON,
+            switches: RuleSwitches::ON,
             observer: None,
             page: Page::create().ok(),
             http: Doors::default(),

@@ -56,7 +56,7 @@ pub(crate) fn decide(host: Host<'_>, request: &Request) -> Decision {
             return Decision { answer: Err(rejected), refusals };
         }
     }
-    Decision { answer: Ok(if refusals.would_reject { Admission::WouldRefuse } else { Admission::Allowed }), refusals }
+    Decision { answer: Ok(if refusals.would_reject { Admission::WouldReject } else { Admission::Allowed }), refusals }
 }
 
 impl Decision {

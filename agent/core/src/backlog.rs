@@ -19,11 +19,11 @@ use std::time::Duration;
 
 use super::baseline::Baseline;
 use super::calls::durations::Durations;
-use super::guards::Guards;
 use super::outcome::Outcome;
 use super::policy::Rate;
 use super::reason::{Overload, Reason};
 use super::recovery::ramp::OverloadEntry;
+use super::switches::RuleSwitches;
 use super::time::MonoTime;
 use activity::Activity;
 use ages::{Ages, count, since};
@@ -87,7 +87,7 @@ pub struct Circumstances {
     /// The share of calls whose timeouts the breaker tolerates.
     pub tolerated: Rate,
     pub peers: Option<OverduePeers>,
-    pub guards: Guards,
+    pub switches: RuleSwitches,
 }
 
 /// A quorum of peers with overdue calls.
@@ -208,7 +208,7 @@ impl Backlog {
     ) {
         let held = now.since(began);
         let is_open_body = outcome == Outcome::Success && held.saturating_sub(took) >= STREAM_RELEASE.start;
-        if around.guards.unfinished_trials
+        if around.switches.unfinished_trials
             && is_open_body
             && held > self.long.overdue_after()
             && self.record_unfinished_trial(now, began)
@@ -279,7 +279,7 @@ impl Backlog {
                 return;
             }
         }
-        let may_have_queued = around.guards.queues && self.allowance(now, around).is_zero();
+        let may_have_queued = around.switches.queues && self.allowance(now, around).is_zero();
         if let Some(misses) = self.baseline.misses().filter(|misses| may_have_queued && took >= misses.hits.faster_than)
         {
             if took <= misses.latency.median {
@@ -300,7 +300,7 @@ impl Backlog {
 
     #[inline]
     fn allowance(&self, at: MonoTime, around: &Circumstances) -> Duration {
-        if around.guards.caller_lag { self.lag.allowance(at) } else { Duration::ZERO }
+        if around.switches.caller_lag { self.lag.allowance(at) } else { Duration::ZERO }
     }
 
     /// Returns the time up to which the calls in flight have waited for the service, and not for their caller.

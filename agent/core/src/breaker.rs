@@ -41,11 +41,11 @@ use super::calls::contribution::Contribution;
 use super::calls::counts::{Classified, Sample, Streak, Tally};
 use super::calls::demand::Demand;
 use super::calls::window::Window;
-use super::guards::Guards;
 use super::policy::{Policy, Rate, Verdict};
 use super::reason::Reason;
 use super::recovery::probe_history::ProbeHistory;
 use super::recovery::ramp::CallLimits;
+use super::switches::RuleSwitches;
 use super::time::MonoTime;
 use adaptive::FailureBaseline;
 use backoff::Backoff;
@@ -53,7 +53,7 @@ use children::Children;
 use conditions::{Subset, SustainedTimers};
 use degraded::FailureRate;
 use early_probes::EarlyProbes;
-pub use early_probes::REFUSALS as REFUSALS_PER_PROBE;
+pub use early_probes::REJECTIONS as REJECTIONS_PER_PROBE;
 use latest_failures::LatestFailures;
 use notice::Notice;
 use partial::PartialFailure;
@@ -65,7 +65,7 @@ use traffic::Traffic;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Breaker {
     policy: Arc<Policy>,
-    pub guards: Guards,
+    pub switches: RuleSwitches,
     state: State,
     generation: u32,
     since: MonoTime,
@@ -179,7 +179,7 @@ pub struct RampInputs {
 pub enum Admission {
     Allowed,
     /// The state refused, but the policy is enforced for part of the calls only.
-    WouldRefuse,
+    WouldReject,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -211,7 +211,7 @@ pub enum Disposition {
 impl Breaker {
     pub fn new(policy: Arc<Policy>, now: MonoTime) -> Self {
         Self {
-            guards: Guards::ON,
+            switches: RuleSwitches::ON,
             state: State::Closed,
             generation: 0,
             since: now,
@@ -269,7 +269,7 @@ impl Breaker {
 
     /// Returns a new Closed breaker with the same policy, which is not a parent.
     pub fn sibling(&self, now: MonoTime) -> Self {
-        Self { guards: self.guards, ..Self::new(Arc::clone(&self.policy), now) }
+        Self { switches: self.switches, ..Self::new(Arc::clone(&self.policy), now) }
     }
 
     /// As [`Breaker::sibling`], but keeps the counted calls if this breaker is Closed.
@@ -284,8 +284,8 @@ impl Breaker {
     pub fn admission(&self, now: MonoTime) -> Result<(), Refusal> {
         match &self.state {
             State::Closed | State::Disabled(_) | State::MetricsOnly { .. } => Ok(()),
-            State::Open { until } | State::ClusterOpening { open_until: Some(until) } if now >= *until => Ok(()),
-            State::ClusterOpening { open_until: None } => Ok(()),
+            State::Open { until } | State::ClusterTrip { open_until: Some(until) } if now >= *until => Ok(()),
+            State::ClusterTrip { open_until: None } => Ok(()),
             State::HalfOpen { pace: Pace::Paused(until), .. } if now < *until => {
                 Err(self.refusal(now, Reason::ProbeFailed))
             }
@@ -299,7 +299,7 @@ impl Breaker {
                 let verdict = ramp.verdict_at(now).unwrap_or_else(|| ramp.admits(self.wanted(now)));
                 verdict.map_err(|reason| self.refusal(now, reason))
             }
-            State::Open { .. } | State::ClusterOpening { .. } | State::ForcedOpen(_) => {
+            State::Open { .. } | State::ClusterTrip { .. } | State::ForcedOpen(_) => {
                 Err(self.refusal(now, self.reason.clone().unwrap_or(Reason::Operator(None))))
             }
         }
@@ -356,7 +356,7 @@ impl Breaker {
                 self.settle_probe(now, call, rng)
             }
             State::Closed | State::MetricsOnly { .. } => self.settle_in_window(now, call, rng),
-            State::Open { .. } | State::ClusterOpening { .. } | State::Ramping(_) => {
+            State::Open { .. } | State::ClusterTrip { .. } | State::Ramping(_) => {
                 Settled::quietly(Disposition::Nowhere)
             }
             State::ForcedOpen(_) | State::Disabled(_) => Settled::quietly(Disposition::Nowhere),
@@ -368,7 +368,7 @@ impl Breaker {
     pub fn settle_unasked(&mut self, now: MonoTime, call: Classified, rng: &mut dyn Rng) -> Settled {
         match self.state {
             State::Closed | State::MetricsOnly { .. } => self.settle_in_window(now, call, rng),
-            State::Open { .. } | State::HalfOpen { .. } | State::ClusterOpening { .. } => Settled::uncounted(call),
+            State::Open { .. } | State::HalfOpen { .. } | State::ClusterTrip { .. } => Settled::uncounted(call),
             State::Ramping(_) | State::ForcedOpen(_) | State::Disabled(_) => Settled::uncounted(call),
         }
     }

@@ -32,7 +32,7 @@ use super::digest::{HostView, PeerReport};
 use super::judgement::Judgement;
 use super::name::ServiceName;
 use super::services::SlotId;
-use super::services::{OpeningView, Service, Services};
+use super::services::{ClusterTripView, Service, Services};
 use super::time::MonoTime;
 use decision::EligibleCallers;
 use outlier::Health;
@@ -72,7 +72,7 @@ pub struct ClusterView {
     /// The current judgement.
     pub judgement: Judgement,
     /// This host's latest opening, while it is still reported.
-    pub opening: Option<OpeningView>,
+    pub cluster_trip: Option<ClusterTripView>,
     /// The newest digest of each peer, with its age now.
     pub peers: Vec<PeerReport>,
 }
@@ -85,7 +85,7 @@ impl Cluster {
     /// Judges a service by all that is known now.
     pub fn judge(&mut self, now: MonoTime, services: &mut Services, slot: SlotId) -> Option<ClusterDecision> {
         let service = services.at(slot);
-        let is_alone = self.peers.of(&service.name).is_none() && self.settings.guards.quorum;
+        let is_alone = self.peers.of(&service.name).is_none() && self.settings.switches.quorum;
         if is_alone && self.outage_elsewhere(now, service).tripped_pools == 0 {
             services.at_mut(slot).evidence.tripping_since = None;
             return None;
@@ -136,7 +136,8 @@ impl Cluster {
         let peers = self.peers.of(&name).into_iter().flat_map(|known| known.peer_reports());
         Some(ClusterView {
             judgement: EligibleCallers::of(self, now, &name, services).shown(),
-            opening: service.and_then(|service| Some(service.reported_opening()?.view(now, &service.breaker))),
+            cluster_trip: service
+                .and_then(|service| Some(service.reported_cluster_trip()?.view(now, &service.breaker))),
             peers: peers.map(|latest| PeerReport { age: latest.made.age(now), ..latest.peer_report.clone() }).collect(),
         })
     }
@@ -157,7 +158,7 @@ impl Cluster {
     /// The peers that call a service and are neither outliers nor overridden.
     fn fit_callers(&self, now: MonoTime, name: &ServiceName) -> impl Iterator<Item = CallingPeer<'_>> + use<'_> {
         let callers = self.peers.callers(now, name);
-        callers.filter(|caller| !(caller.is_overridden() || self.settings.guards.sick_host && caller.is_outlier()))
+        callers.filter(|caller| !(caller.is_overridden() || self.settings.switches.sick_host && caller.is_outlier()))
     }
 
     /// What other pools report of a service, if its policy declares it global.
@@ -171,7 +172,7 @@ impl Cluster {
 
     /// Whether this host is excluded because it fails where others do not.
     pub fn is_outlier(&self) -> bool {
-        self.settings.guards.sick_host && self.health.is_outlier()
+        self.settings.switches.sick_host && self.health.is_outlier()
     }
 }
 

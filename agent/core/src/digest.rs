@@ -45,7 +45,7 @@ pub struct FailureDigest {
     /// The host's own calls in the seven trailing spans. Nested: a longer span has at least as many of both.
     pub spans: Spans,
     /// The opening it is in, or has lately left by closing.
-    pub stay: Option<Stay>,
+    pub participation: Option<Participation>,
     /// Acquires per 1,000 s, counted while calls may be refused.
     pub demand: u32,
     /// Its ramp, if it is ramping.
@@ -67,7 +67,7 @@ pub struct RampStatus {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Flags {
     /// Its own breaker is Open, by the service's failures.
-    pub standing: bool,
+    pub tripped: bool,
     /// The host is an outlier, so its evidence is excluded.
     pub outlier: bool,
     /// The host hears fewer than half of the others.
@@ -90,7 +90,7 @@ pub struct Flags {
 
 /// A host's stay in an opening.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Stay {
+pub struct Participation {
     pub number: u64,
     pub phase: Phase,
     /// How long it had been in that phase when the digest was made.
@@ -155,7 +155,7 @@ pub struct Alert {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Urgency {
     /// An opening is always sent. A probe's claim or result is sent while the budget lasts.
-    Opening,
+    Trip,
     /// A second consecutive failure: sent while the budget lasts.
     Failing,
     /// A single failure: sent to all within a small cluster-wide budget, otherwise to a few hosts that all agree on.
@@ -164,7 +164,7 @@ pub enum Urgency {
     Poll,
 }
 
-impl Stay {
+impl Participation {
     /// Whether calls are refused or probed because of it: it has not been closed.
     pub fn is_in(&self) -> bool {
         self.phase != Phase::Closed
@@ -174,18 +174,25 @@ impl Stay {
 impl FailureDigest {
     /// Whether it differs from `before` only in higher ages and in its sequence number.
     pub fn is_only_older_than(&self, before: &Self) -> bool {
-        let stays = match (before.stay, self.stay) {
-            (Some(before), Some(after)) => before.age <= after.age && before == Stay { age: before.age, ..after },
+        let participations = match (before.participation, self.participation) {
+            (Some(before), Some(after)) => {
+                before.age <= after.age && before == Participation { age: before.age, ..after }
+            }
             (before, after) => before == after,
         };
-        let aged = FailureDigest { age: before.age, sequence: before.sequence, stay: before.stay, ..self.clone() };
-        stays && before.age <= self.age && *before == aged
+        let aged = FailureDigest {
+            age: before.age,
+            sequence: before.sequence,
+            participation: before.participation,
+            ..self.clone()
+        };
+        participations && before.age <= self.age && *before == aged
     }
 
     /// Returns the spans to show. In an opening, the longest also has the calls that are not judged.
     pub fn shown_spans(&self) -> Spans {
         let mut spans = self.spans;
-        if self.stay.is_some_and(|stay| stay.is_in()) {
+        if self.participation.is_some_and(|participation| participation.is_in()) {
             let [calls, failed] = [self.total, self.failed].map(|count| u32::try_from(count).unwrap_or(u32::MAX));
             spans[SPANS - 1] = spans[SPANS - 1] + Span { calls, failed };
         }
@@ -203,7 +210,7 @@ impl FailureDigest {
             failed: 0,
             flags: Flags::default(),
             spans: Spans::default(),
-            stay: None,
+            participation: None,
             demand: 0,
             ramp: None,
         }

@@ -59,7 +59,7 @@ pub struct Drill {
     pub seen: DrillCounts,
     /// The shadow registry.
     pub registry: Registry,
-    refusing: BTreeSet<ServiceName>,
+    rejecting: BTreeSet<ServiceName>,
     /// The services whose calls in flight limit new ones.
     limited: BTreeSet<ServiceName>,
     /// When a breaker last closed, or a call was last rejected.
@@ -79,7 +79,7 @@ pub struct DrillCounts {
     /// Calls that went ahead or got an injected failure.
     pub calls: u64,
     pub failed: u64,
-    pub refused: u64,
+    pub rejected: u64,
     /// The time from the drill's start to the first trip, limit or rejection.
     pub opened: Option<Duration>,
     /// The time from the end of the faults until all calls were admitted again.
@@ -93,7 +93,7 @@ pub enum Injected {
     Goes(Duration),
     /// It fails after this delay.
     Fails(Duration),
-    Refused(Rejected),
+    Rejected(Rejected),
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -137,7 +137,7 @@ impl Drill {
             since: now,
             seen: DrillCounts::default(),
             registry: Registry::new(Settings { services_max, permits_max, open_ends, index_seed, cluster }),
-            refusing: BTreeSet::new(),
+            rejecting: BTreeSet::new(),
             limited: BTreeSet::new(),
             restricted_until: now,
             delays_until: now,
@@ -172,7 +172,7 @@ impl Drill {
 
     fn count_rejections(&mut self, now: MonoTime, calls: u32) {
         if calls > 0 {
-            self.seen.refused += u64::from(calls);
+            self.seen.rejected += u64::from(calls);
             self.seen.opened.get_or_insert(now.since(self.began));
             self.restricted_until = now;
         }
@@ -190,7 +190,7 @@ impl Drill {
                 if rejected.refusal.reason != Reason::PoolWait && !ask.source.wait.is_attempt() {
                     self.count_rejections(context.now, 1);
                 }
-                return Injected::Refused(rejected);
+                return Injected::Rejected(rejected);
             }
             Ok(Answer::Granted(granted)) => Some(granted.permit),
             Ok(Answer::Untracked) | Err(_) => None,
@@ -308,7 +308,7 @@ impl Drill {
             plan: started_by.map(|uid| (self.plan.clone(), uid)),
             is_drilled: self.is_drilled,
             stage: self.stage.clone(),
-            seen: if self.is_on() { DrillCounts { calls: 0, failed: 0, refused: 0, ..self.seen } } else { self.seen },
+            seen: if self.is_on() { DrillCounts { calls: 0, failed: 0, rejected: 0, ..self.seen } } else { self.seen },
         })
     }
 
@@ -345,10 +345,10 @@ impl Drill {
                 Notice::Cluster(_) | Notice::Exceeded(_) => continue,
             };
             if change.to == StateKind::Closed {
-                self.refusing.remove(&service);
+                self.rejecting.remove(&service);
                 self.restricted_until = self.restricted_until.max(change.at);
             } else {
-                self.refusing.insert(service);
+                self.rejecting.insert(service);
                 self.seen.opened.get_or_insert(change.at.since(self.began));
             }
         }
@@ -363,7 +363,7 @@ impl Drill {
         if self.stage == DrillStage::Failing && now >= self.began + self.plan.lasting {
             (self.stage, self.since) = (DrillStage::Recovering, self.began + self.plan.lasting);
         }
-        let is_back = self.refusing.is_empty() && self.limited.is_empty() && now >= self.delays_until;
+        let is_back = self.rejecting.is_empty() && self.limited.is_empty() && now >= self.delays_until;
         if self.stage == DrillStage::Recovering && (is_back || now >= self.since + RECOVERING_MAX) {
             let back = self.full_since.unwrap_or(self.restricted_until).since(self.since);
             self.seen.back = self.seen.opened.filter(|_| is_back).map(|_| back);

@@ -15,7 +15,7 @@ pub struct Judgement {
     pub failed_needed: u64,
     pub failing_hosts: u32,
     /// Failing hosts whose own breaker is Open.
-    pub standing_hosts: u32,
+    pub tripped_hosts: u32,
     pub hosts_needed: u32,
     /// Callers heard, ourselves included.
     pub callers: u32,

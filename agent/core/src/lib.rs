@@ -3,7 +3,7 @@
 //! Everything here is `(state, event, now, rng) -> effects`, and every state can be cloned, compared and printed. Each
 //! module imports only those listed before it:
 //!
-//! 1. `time`, `name`, `fnv`, `guards`, `judgement` and `outcome` are plain values.
+//! 1. `time`, `name`, `fnv`, `switches`, `judgement` and `outcome` are plain values.
 //! 2. `policy` configures a service, `calls` and `latency` count and time its calls, `baseline` learns their usual
 //!    latency, and `reason` explains its state.
 //! 3. `recovery` has the shared probes and the ramp. `backlog` judges calls in flight. `breaker` is the state machine of
@@ -30,7 +30,6 @@ pub mod digest;
 pub mod drill;
 pub mod fleet;
 pub mod fnv;
-pub mod guards;
 pub mod instances;
 pub mod judgement;
 pub mod keys;
@@ -47,5 +46,6 @@ pub mod recovery;
 pub mod registry;
 pub mod rule;
 pub mod services;
+pub mod switches;
 pub mod time;
 pub mod warnings;

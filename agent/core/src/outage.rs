@@ -24,5 +24,5 @@ pub use incident::{Cost, Finding, Incident, ShadowCost, Symptom, Trigger};
 pub use ledger::{HostState, IncidentsOf, Ledger};
 pub use selection::{Relevance, by_relevance};
 pub use significance::CallCount;
-pub use stats::{CAUSES, FALLBACKS, OutageStats, RefusalCause, STATES};
+pub use stats::{CAUSES, FALLBACKS, OutageStats, RejectionSource, STATES};
 pub use symptoms::Symptoms;

@@ -58,7 +58,7 @@ pub struct Policy {
     /// What peer reports may do to this service; `None` for the agent's setting. It does not affect overrides.
     pub authority: Option<Authority>,
     /// How long an opening is Open; `None` for the agent's setting.
-    pub opening_wait: Option<Duration>,
+    pub cluster_recovery_timeout: Option<Duration>,
 }
 
 /// What peer reports may do on this host.
@@ -405,7 +405,7 @@ impl Default for Policy {
             enforce: Rate::ALL,
             is_global: false,
             authority: None,
-            opening_wait: None,
+            cluster_recovery_timeout: None,
         }
     }
 }

@@ -45,7 +45,7 @@ use watched::WatchedCalls;
 pub use compliance::ProxyState;
 pub use dedup::reported_calls;
 pub use values::{
-    Gates, Guidance, ObservedCalls, ProxyId, ProxyKind, ProxyRefusal, ProxyVerdict, Target, Timing, WaitingCalls,
+    Gates, Guidance, ObservedCalls, ProxyId, ProxyKind, ProxyRejection, ProxyVerdict, Target, Timing, WaitingCalls,
     WatchedCall,
 };
 

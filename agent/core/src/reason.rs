@@ -92,10 +92,10 @@ pub enum Reason {
     /// A global service has tripped elsewhere, which lowered the threshold for this pool's calls.
     #[error(
         "{failed} of {calls} calls failed {}, and it is open in {}",
-        if *.is_opening { "in this region" } else { "on this host" },
+        if *.is_cluster_trip { "in this region" } else { "on this host" },
         many(.pools, "other region")
     )]
-    FleetHastened { failed: u64, calls: u64, pools: u32, is_opening: bool },
+    FleetHastened { failed: u64, calls: u64, pools: u32, is_cluster_trip: bool },
     #[error("recovering: {} % of calls are allowed", .share.ppm().div_ceil(10_000))]
     Ramping { share: Rate },
     #[error("at capacity, with at least {} in flight from this host", many(.in_flight, "call"))]

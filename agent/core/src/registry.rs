@@ -153,7 +153,7 @@ pub struct UnknownPermit;
 
 impl Registry {
     pub fn new(settings: Settings) -> Self {
-        let mut services = Services::new(settings.services_max, settings.index_seed, settings.cluster.guards);
+        let mut services = Services::new(settings.services_max, settings.index_seed, settings.cluster.switches);
         if !settings.cluster.is_alone {
             services.rate_limits.membership.discovers_until = MonoTime::START + settings.cluster.reach.reachable_for;
         }

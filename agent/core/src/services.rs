@@ -7,11 +7,11 @@
 
 mod backlogs;
 mod blame;
+pub mod cluster_trip;
 mod disuse;
 pub mod index;
 pub mod inheritance;
 mod job_pace;
-pub mod opening;
 pub mod own_probes;
 pub mod own_report;
 mod path;
@@ -30,16 +30,16 @@ use rand_core::Rng;
 
 use super::breaker::Refusal;
 use super::breaker::state::StateKind;
-use super::guards::Guards;
 use super::name::{NameError, ServiceName};
 use super::policy::PolicyResolver;
 use super::rate_limit::RateLimits;
+use super::switches::RuleSwitches;
 use super::time::MonoTime;
 use index::{HashSeed, NameIndex};
 use users::Caller;
 
+pub use cluster_trip::ClusterTripView;
 pub use disuse::Elsewhere;
-pub use opening::OpeningView;
 pub use path::Path;
 pub use service::{Level, OpenEnds, PermitPurpose, ProbeWait, Service};
 pub use slot::SlotId;
@@ -55,7 +55,7 @@ pub struct Services {
     uses: u64,
     deadlines: BTreeSet<(MonoTime, SlotId)>,
     limit: usize,
-    guards: Guards,
+    switches: RuleSwitches,
     serial: u32,
     /// Slots freed by eviction since the registry last drained this list.
     pub vacated: Vec<SlotId>,
@@ -88,8 +88,8 @@ pub enum Unserved {
 }
 
 impl Services {
-    pub fn new(limit: usize, index_seed: u64, guards: Guards) -> Self {
-        Self { index: NameIndex::with_hasher(HashSeed(index_seed)), limit, guards, ..Self::default() }
+    pub fn new(limit: usize, index_seed: u64, switches: RuleSwitches) -> Self {
+        Self { index: NameIndex::with_hasher(HashSeed(index_seed)), limit, switches, ..Self::default() }
     }
 
     pub fn tracked(&self) -> usize {
@@ -203,7 +203,7 @@ impl Services {
         }
         self.serial = self.serial.wrapping_add(1).max(1);
         let mut service = Service::new(now, name.clone(), policies.resolve_policy(name), self.serial, parent);
-        service.breaker.guards = self.guards;
+        service.breaker.switches = self.switches;
         Some(self.put(service))
     }
 
@@ -260,7 +260,7 @@ impl Services {
         let service = self.at(slot);
         service.in_flight == 0
             && service.children == 0
-            && service.evidence.opening.is_none()
+            && service.evidence.cluster_trip.is_none()
             && (service.state() == StateKind::Closed || service.inherits_override())
     }
 

@@ -8,7 +8,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use breaker_agent::clock::Clock;
 use breaker_agent::config::Config;
-use breaker_agent::core::guards::Guards;
+use breaker_agent::core::switches::RuleSwitches;
 use breaker_agent::daemon::{self, GossipSeam, Persistence, Seams};
 use breaker_agent::datagram::Datagrams;
 use breaker_agent::driver::Identity;
@@ -77,7 +77,7 @@ impl Agent {
             gossip: Some(gossip),
             identity,
             clock: Clock::start(),
-            guards: Guards::ON,
+            switches: RuleSwitches::ON,
             observer: None,
             page: None,
             http: Default::default(),

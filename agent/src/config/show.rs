@@ -91,7 +91,7 @@ impl Config {
         let policy = self.services.interactions(service);
         let mut complete = policy.layer.clone().completed_by(Layer {
             authority: unwritten(self.cluster.authority.value),
-            opening_wait: unwritten(Between(self.cluster.recovery_timeout.value)),
+            cluster_recovery_timeout: unwritten(Between(self.cluster.recovery_timeout.value)),
             ..self.services.effective(service).layer()
         });
         if policy.policy.rate_limit.is_some() && policy.policy.rate_limit_of(service).is_none() {

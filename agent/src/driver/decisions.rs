@@ -143,8 +143,8 @@ impl Driver {
     }
 
     pub(super) fn decision(&self, now: MonoTime, outlook: &Outlook) -> Decision {
-        let opening = self.engine.services().opening_view(now, outlook.by.as_str());
-        let evidence = evidence::whose(outlook.state, opening.as_ref());
+        let cluster_trip = self.engine.services().cluster_trip_view(now, outlook.by.as_str());
+        let evidence = evidence::whose(outlook.state, cluster_trip.as_ref());
         // An idle breaker becomes half-open only with its next call. A client that waits for the state to change would never
         // make that call.
         let is_probe_due = outlook.state == StateKind::Open && outlook.needs_permit && outlook.until.is_none();

@@ -103,12 +103,12 @@ impl Driver {
         let (wait, answer) = match drill.meet(&mut context, ask, can_wait, permit) {
             Injected::Goes(wait) => (wait, Ok(granted)),
             Injected::Fails(wait) => (wait, Err(convert::failed(service))),
-            Injected::Refused(rejected) if rejected.refusal.reason == Reason::PoolWait => {
+            Injected::Rejected(rejected) if rejected.refusal.reason == Reason::PoolWait => {
                 registry.withdraw(&mut context, permit);
                 return Response::Rejected(answers::rejection(now, drill.registry.services(), &rejected));
             }
-            Injected::Refused(rejected) => {
-                (Duration::ZERO, Err(convert::refused(answers::rejection(now, drill.registry.services(), &rejected))))
+            Injected::Rejected(rejected) => {
+                (Duration::ZERO, Err(convert::rejected(answers::rejection(now, drill.registry.services(), &rejected))))
             }
         };
         if answer.is_err() {
@@ -180,7 +180,7 @@ impl Driver {
                     if let Some(why) = aborted {
                         tracing::warn!(%service, why, "drill aborted");
                     }
-                    let DrillCounts { calls, failed, refused, opened, back } = seen;
+                    let DrillCounts { calls, failed, rejected: refused, opened, back } = seen;
                     let (opened_ms, recovered_ms) = (opened.map(millis), back.map(millis));
                     tracing::info!(%service, calls, failed, rejected = refused, opened_ms, recovered_ms, "drill finished");
                     service

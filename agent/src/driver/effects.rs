@@ -123,23 +123,23 @@ impl Engine {
                 self.counters.conditions_exceeded.one();
                 tracing::info!(%service, %reason, "would have tripped");
             }
-            Notice::Cluster(step) => self.log_opening_step(service, step),
+            Notice::Cluster(step) => self.log_cluster_trip_step(service, step),
         }
     }
 
-    fn log_opening_step(&mut self, service: &ServiceName, step: &ClusterNotice) {
+    fn log_cluster_trip_step(&mut self, service: &ServiceName, step: &ClusterNotice) {
         if !matches!(step, ClusterNotice::ExtraProbe { .. }) {
             self.publish_soon();
         }
         match step {
-            ClusterNotice::Entered { number, from, how, on_hearsay, .. } => {
+            ClusterNotice::Entered { number, from, how, on_peer_reports, .. } => {
                 let counter = match how {
                     WayIn::Started => &self.counters.openings_started,
                     WayIn::Joined => &self.counters.openings_joined,
                     WayIn::Adopted => &self.counters.openings_adopted,
                 };
                 counter.one();
-                tracing::info!(%service, number, from, ?how, on_hearsay, "cluster trip entered");
+                tracing::info!(%service, number, from, ?how, on_peer_reports, "cluster trip entered");
             }
             ClusterNotice::HalfOpen { number } => tracing::info!(%service, number, "cluster trip half-open"),
             ClusterNotice::Probe { number, probe } => {

@@ -15,11 +15,11 @@ use crate::config::Config;
 use crate::core::cluster::ClusterSettings;
 use crate::core::cluster::peers::PeerTimeouts;
 use crate::core::fnv::Fnv;
-use crate::core::guards::Guards;
 use crate::core::name::HostId;
 use crate::core::registry::Registry;
 use crate::core::services::users::Caller;
 use crate::core::services::{Context, Services};
+use crate::core::switches::RuleSwitches;
 use crate::core::time::MonoTime;
 use crate::counters::Counters;
 use crate::encoding;
@@ -50,7 +50,7 @@ impl Engine {
     }
 
     pub(super) fn cluster_settings(&self) -> ClusterSettings {
-        settings(&self.config, &self.identity, self.members.health(), Guards::ON)
+        settings(&self.config, &self.identity, self.members.health(), RuleSwitches::ON)
     }
 
     /// Returns the registry and the context for an operation that the agent starts itself.
@@ -104,7 +104,12 @@ impl Engine {
 }
 
 /// Derives the core's cluster settings from the configuration.
-pub(super) fn settings(config: &Config, identity: &Identity, gossip: GossipHealth, guards: Guards) -> ClusterSettings {
+pub(super) fn settings(
+    config: &Config,
+    identity: &Identity,
+    gossip: GossipHealth,
+    switches: RuleSwitches,
+) -> ClusterSettings {
     ClusterSettings {
         me: HostId::new(&identity.node),
         zone: identity.zone.as_deref().map(Into::into),
@@ -114,7 +119,7 @@ pub(super) fn settings(config: &Config, identity: &Identity, gossip: GossipHealt
         recovery_timeout: config.cluster.recovery_timeout.value,
         reach: PeerTimeouts::of_gossip_every(config.gossip.interval.value),
         is_alone: gossip == GossipHealth::Off,
-        guards,
+        switches,
     }
 }
 

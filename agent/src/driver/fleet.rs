@@ -64,7 +64,7 @@ impl Gateway {
 
     /// Schedules a summary if a peer's digest shows a trip that the report lacks.
     pub(super) fn note_digest(&mut self, now: MonoTime, digest: &FailureDigest) {
-        let is_open = digest.flags.standing || digest.stay.is_some_and(|stay| stay.is_in());
+        let is_open = digest.flags.tripped || digest.participation.is_some_and(|participation| participation.is_in());
         if is_open && self.report.omitted == 0 && !self.report.is_tripped(&digest.service) {
             self.summarize_soon(now);
         }

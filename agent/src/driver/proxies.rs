@@ -49,7 +49,7 @@ impl Driver {
             ProxyMail::Gates { answer } => drop(answer.send(local(naming, &handler.gates(now, proxy, events)))),
             ProxyMail::Calls(calls) => handler.take_proxied(now, proxy, all(calls)),
             ProxyMail::Gated(refused) => handler.take_gated(now, proxy, &resolved(naming, refused)),
-            ProxyMail::Refused(errors) => handler.take_backend_errors(now, proxy, &resolved(naming, errors)),
+            ProxyMail::Rejected(errors) => handler.take_backend_errors(now, proxy, &resolved(naming, errors)),
             ProxyMail::Permitted(PermittedCall { permit, call, is_repeat }) => match observed(call) {
                 Some(call) if is_repeat => _ = handler.take_permitted(now, proxy, permit, &call),
                 Some(call) => handler.take_once(now, proxy, permit, call),
@@ -142,7 +142,7 @@ impl Breakers for Driver {
         match Driver::acquire(self, now, as_user(proxy), service, None, Hold::Detached, pick) {
             Ok(Response::Granted(permit)) => ProxyVerdict::Allowed { permit: permit.id },
             Ok(Response::Rejected(rejection)) => {
-                ProxyVerdict::Refused { retry_after: rejection.retry_after_ms.map(Duration::from_millis) }
+                ProxyVerdict::Rejected { retry_after: rejection.retry_after_ms.map(Duration::from_millis) }
             }
             Ok(_) | Err(_) => ProxyVerdict::Allowed { permit: None },
         }

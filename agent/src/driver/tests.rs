@@ -70,7 +70,7 @@ const USER: u32 = 1_000;
 const S: &str = "payments";
 
 /// A driver, the time, and what it publishes.
-struct Stand {
+struct Fixture {
     driver: Driver,
     now: MonoTime,
     published: watch::Receiver<Published>,
@@ -90,7 +90,7 @@ struct Client {
     requests: u32,
 }
 
-impl Stand {
+impl Fixture {
     fn new() -> Self {
         Self::with("")
     }
@@ -137,7 +137,7 @@ impl Stand {
             save: None,
             log: None,
         };
-        let driver = Driver::new(Arc::new(config), identity, gossip, Guards::ON, outlets);
+        let driver = Driver::new(Arc::new(config), identity, gossip, RuleSwitches::ON, outlets);
         Self { driver, now: MonoTime::START, published, alerts, pings, to_peers, seen, connections: 0 }
     }
 

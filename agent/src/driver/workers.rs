@@ -100,7 +100,7 @@ impl Driver {
         let rejected =
             Rejected { service: view.name.clone(), refusal: Refusal { state: view.state(), reason, retry_after } };
         let rejection = answers::rejection(now, self.engine.services(), &rejected);
-        Err(Box::new(if is_drill { drills::refused(rejection) } else { rejection }))
+        Err(Box::new(if is_drill { drills::rejected(rejection) } else { rejection }))
     }
 
     /// Any report ends a call of a shared pool, even if it is invalid or its permit has expired.

@@ -44,7 +44,7 @@ pub(super) use self::view::{Neighbour, View};
 pub(super) use self::wire::ClusterTag;
 
 use self::budget::{
-    BatchDeadlines, DATAGRAMS, DATAGRAMS_BURST, KEPT_FOR_OPENINGS, LISTENERS_ONLY, SentBatch, TokenBucket,
+    BatchDeadlines, DATAGRAMS, DATAGRAMS_BURST, KEPT_FOR_TRIPS, LISTENERS_ONLY, SentBatch, TokenBucket,
 };
 use self::dedup::{Novelty, SeenAlerts};
 use self::kind::{AlertKind, FAN_OUT};
@@ -65,7 +65,7 @@ pub(super) struct Alerts {
     memory: SeenAlerts,
     queue: AlertQueue,
     /// Services that are refused according to our own newest failure digests.
-    refused_here: BTreeSet<ServiceName>,
+    rejected_here: BTreeSet<ServiceName>,
     datagrams: TokenBucket,
     lone: TokenBucket,
     listeners_only: TokenBucket,
@@ -106,7 +106,7 @@ impl Alerts {
             view,
             memory: SeenAlerts::new(),
             queue: AlertQueue::default(),
-            refused_here: BTreeSet::new(),
+            rejected_here: BTreeSet::new(),
             datagrams: TokenBucket::full(MonoTime::START),
             lone: TokenBucket::full(MonoTime::START),
             listeners_only: TokenBucket::full(MonoTime::START),
@@ -126,8 +126,8 @@ impl Alerts {
 
     /// Records which services this host publishes as refused.
     pub(super) fn published(&mut self, published: &Published) {
-        let refused = published.digests.values().filter(|digest| is_refused(digest));
-        self.refused_here = refused.map(|digest| digest.service.clone()).collect();
+        let refused = published.digests.values().filter(|digest| is_rejected(digest));
+        self.rejected_here = refused.map(|digest| digest.service.clone()).collect();
     }
 
     /// Queues one of our own alerts, raised `waited` ago.
@@ -137,26 +137,26 @@ impl Alerts {
         }
         let Alert { urgency, digest } = alert;
         let service = digest.service.clone();
-        let was_refused = self.refused_here.contains(&service);
-        if is_refused(&digest) {
-            self.refused_here.insert(service);
+        let was_refused = self.rejected_here.contains(&service);
+        if is_rejected(&digest) {
+            self.rejected_here.insert(service);
         } else {
-            self.refused_here.remove(&service);
+            self.rejected_here.remove(&service);
         }
         let AlertSender { host, incarnation, .. } = self.me.clone();
         let peer_report = PeerReport { host, incarnation, age: waited, digest };
         let news = self.memory.take(&peer_report, now);
         let is_reported = match urgency {
-            Urgency::Opening => news.of_opening.is_some() || peer_report.digest.stay.is_none(),
+            Urgency::Trip => news.of_trip.is_some() || peer_report.digest.participation.is_none(),
             Urgency::Failing | Urgency::Lone => !was_refused,
             Urgency::Poll => true,
         };
         if !is_reported {
             return self.counters.gossip_alerts_suppressed.one();
         }
-        let is_short = self.datagrams.tokens(now, DATAGRAMS) < KEPT_FOR_OPENINGS + FAN_OUT as u32;
+        let is_short = self.datagrams.tokens(now, DATAGRAMS) < KEPT_FOR_TRIPS + FAN_OUT as u32;
         let kind = match urgency {
-            Urgency::Opening => news.of_opening.map_or(AlertKind::Opening, AlertKind::of),
+            Urgency::Trip => news.of_trip.map_or(AlertKind::Trip, AlertKind::of),
             Urgency::Failing if is_short => AlertKind::ListenersOnly,
             Urgency::Failing => AlertKind::Failing,
             Urgency::Lone if self.lone.take(budget::lone(self.view.hosts()), now) => AlertKind::Lone,
@@ -189,7 +189,7 @@ impl Alerts {
     /// Returns when the next batch is due, if anything is queued.
     pub(super) fn next_at(&self) -> Option<MonoTime> {
         let gathered_until = |kind| match kind {
-            AlertKind::Opening => self.deadlines.opening,
+            AlertKind::Trip => self.deadlines.trip,
             AlertKind::ListenersOnly => self.deadlines.listeners_only,
             AlertKind::Failing | AlertKind::Probe | AlertKind::Lone | AlertKind::Poll => self.deadlines.other,
         };
@@ -203,11 +203,11 @@ impl Alerts {
         }
         let tokens = self.datagrams.tokens(now, DATAGRAMS);
         let (sent, parcels) = self.pack(tokens, now, rng);
-        let has_openings = sent.iter().any(|turn| turn.kind == AlertKind::Opening);
+        let has_trips = sent.iter().any(|turn| turn.kind == AlertKind::Trip);
         sent.into_iter().for_each(|turn| self.queue.remove(turn));
         let spent = u32::try_from(parcels.len()).unwrap_or(u32::MAX);
         self.datagrams.spend(spent, DATAGRAMS);
-        self.deadlines.reschedule(SentBatch { tokens: tokens.saturating_sub(spent), has_openings }, now, rng);
+        self.deadlines.reschedule(SentBatch { tokens: tokens.saturating_sub(spent), has_trips }, now, rng);
         self.counters.gossip_alert_datagrams_sent.add(spent.into());
         parcels
     }
@@ -231,14 +231,14 @@ impl Alerts {
     fn receive_entry(&mut self, reported: AlertEntry, from: SocketAddr, now: MonoTime) -> Option<PeerReport> {
         let peer_report = reported.peer_report.clone();
         let was_settled = self.is_settled(&peer_report.digest.service, now);
-        let Novelty { is_fresh, of_opening } = self.memory.take(&peer_report, now);
+        let Novelty { is_fresh, of_trip } = self.memory.take(&peer_report, now);
         if !is_fresh {
             return None;
         }
-        let kind = of_opening.map_or(AlertKind::Failing, AlertKind::of);
+        let kind = of_trip.map_or(AlertKind::Failing, AlertKind::of);
         let is_passed_on = match reported.to {
-            _ if of_opening.is_some() => true,
-            Audience::All => !was_settled && !is_refused(&peer_report.digest) && peer_report.digest.ramp.is_none(),
+            _ if of_trip.is_some() => true,
+            Audience::All => !was_settled && !is_rejected(&peer_report.digest) && peer_report.digest.ramp.is_none(),
             Audience::Listeners => false,
         };
         if is_passed_on {
@@ -267,9 +267,9 @@ impl Alerts {
     /// Whether the service has been refused long enough for all hosts to have judged. Until then, any further report
     /// may be the one that convinces a host.
     fn is_settled(&self, service: &ServiceName, now: MonoTime) -> bool {
-        self.memory.refused_at(service).is_some_and(|at| {
+        self.memory.rejected_at(service).is_some_and(|at| {
             let since = now.since(at);
-            since >= OPENING_SETTLES && (since < OPENING_FRESH || self.refused_here.contains(service))
+            since >= TRIP_SETTLES && (since < TRIP_FRESH || self.rejected_here.contains(service))
         })
     }
 
@@ -336,8 +336,8 @@ impl Alerts {
 }
 
 /// Whether the failure digest's host refuses calls because of an opening.
-fn is_refused(digest: &FailureDigest) -> bool {
-    digest.stay.is_some_and(|stay| stay.is_in())
+fn is_rejected(digest: &FailureDigest) -> bool {
+    digest.participation.is_some_and(|participation| participation.is_in())
 }
 
 impl BatchDeadlines {
@@ -345,15 +345,15 @@ impl BatchDeadlines {
     /// carries more. Opening updates wait for a whole fan-out's budget. Sent one datagram at a time, only the oldest of
     /// them would get out.
     fn reschedule<R: Rng>(&mut self, left: SentBatch, now: MonoTime, rng: &mut R) {
-        let half = (DATAGRAMS_BURST - KEPT_FOR_OPENINGS) / 2;
-        let missing = half.saturating_sub(left.tokens.saturating_sub(KEPT_FOR_OPENINGS));
+        let half = (DATAGRAMS_BURST - KEPT_FOR_TRIPS) / 2;
+        let missing = half.saturating_sub(left.tokens.saturating_sub(KEPT_FOR_TRIPS));
         let typical = rng.random_range(GATHER_MIN..=GATHER_TYPICAL);
         let unpaid = (FAN_OUT as u32 + TO_SPARE as u32).saturating_sub(left.tokens);
-        if left.has_openings {
-            let spent = KEPT_FOR_OPENINGS.saturating_sub(left.tokens);
-            self.opening = now + typical + GATHER_OPENINGS_MAX * spent / KEPT_FOR_OPENINGS;
+        if left.has_trips {
+            let spent = KEPT_FOR_TRIPS.saturating_sub(left.tokens);
+            self.trip = now + typical + GATHER_TRIPS_MAX * spent / KEPT_FOR_TRIPS;
         }
-        self.opening = self.opening.max(now + DATAGRAMS.each * unpaid);
+        self.trip = self.trip.max(now + DATAGRAMS.each * unpaid);
         self.other = now + typical + (GATHER_MAX - GATHER_TYPICAL) * missing / half;
         self.listeners_only = now + GATHER_MAX;
     }
@@ -370,17 +370,17 @@ const GATHER_TYPICAL: Duration = Duration::from_millis(2);
 const GATHER_MAX: Duration = Duration::from_millis(20);
 
 /// With the budget spent, opening updates use half of the refill. Otherwise hundreds of probes would starve the polls.
-const GATHER_OPENINGS_MAX: Duration = Duration::from_millis(40);
+const GATHER_TRIPS_MAX: Duration = Duration::from_millis(40);
 
 /// Alerts delayed for longer, by a restart of gossip or a pause of the process, are dropped. Peers no longer count a
 /// host that was silent for this long, and the state plane has the current state.
 const WAIT_MAX: Duration = Duration::from_secs(3);
 
 /// Time after an opening update by which hosts have judged from a report. Later hosts follow the majority.
-const OPENING_SETTLES: Duration = Duration::from_millis(500);
+const TRIP_SETTLES: Duration = Duration::from_millis(500);
 
 /// Time after an opening update during which the service counts as refused, even if this host has not joined.
-const OPENING_FRESH: Duration = Duration::from_secs(2);
+const TRIP_FRESH: Duration = Duration::from_secs(2);
 
 #[cfg(test)]
 mod tests;

@@ -26,7 +26,7 @@ use crate::core::breaker::state::StateKind;
 use crate::core::calls::spans::Spans;
 use crate::core::checks::Pings;
 use crate::core::cluster::overrides::{ClusterOverride, Subject};
-use crate::core::digest::{FailureDigest, Flags, Phase, Stay};
+use crate::core::digest::{FailureDigest, Flags, Participation, Phase};
 use crate::core::drill::DrillStatus;
 use crate::core::fleet::RegionReport;
 use crate::core::members::AgentInfo;
@@ -138,7 +138,7 @@ struct WrittenDigest {
 struct Decisive {
     state: StateKind,
     flags: Flags,
-    stay: Option<(u64, Phase, Probes)>,
+    participation: Option<(u64, Phase, Probes)>,
 }
 
 /// The fields that change with every call.
@@ -323,9 +323,9 @@ impl WantedDigest {
 
 impl Decisive {
     fn of(digest: &FailureDigest) -> Self {
-        let stay = |Stay { number, phase, probes, .. }: Stay| (number, phase, probes);
+        let participation = |Participation { number, phase, probes, .. }: Participation| (number, phase, probes);
         let flags = Flags { wanted: false, ..digest.flags };
-        Self { state: digest.state, flags, stay: digest.stay.map(stay) }
+        Self { state: digest.state, flags, participation: digest.participation.map(participation) }
     }
 }
 
@@ -338,7 +338,9 @@ impl DigestCounts {
 
 /// Whether a failure digest of this age shows that its host has just entered an opening.
 pub(super) fn is_entry(digest: &FailureDigest, age: Duration) -> bool {
-    digest.stay.is_some_and(|stay| stay.phase == Phase::Open && stay.age.saturating_add(age) < ENTERED_WITHIN)
+    digest.participation.is_some_and(|participation| {
+        participation.phase == Phase::Open && participation.age.saturating_add(age) < ENTERED_WITHIN
+    })
 }
 
 /// A host that has been in an opening for longer has already published that.

@@ -176,8 +176,8 @@ impl Bucket {
 }
 
 fn counts(totals: &Totals) -> Counts {
-    let Totals { ended, rejected, would_refuse, timed, took_us, .. } = *totals;
-    [ended.succeeded + ended.ignored, ended.unsuccessful(), rejected, would_refuse, timed, took_us]
+    let Totals { ended, rejected, would_reject, timed, took_us, .. } = *totals;
+    [ended.succeeded + ended.ignored, ended.unsuccessful(), rejected, would_reject, timed, took_us]
 }
 
 /// The numbers in a [`Bucket`], and the most bytes that they take.

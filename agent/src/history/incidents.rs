@@ -65,13 +65,15 @@ impl HostIncident {
             is_of_instance: levels(&self.service).nth(1).is_some(),
             is_ongoing: self.lasted_ms.is_none(),
             is_retired: self.is_retired,
-            lost: self.cost.failed.saturating_add(self.cost.refused),
+            lost: self.cost.failed.saturating_add(self.cost.rejected),
         }
     }
 
     /// The fields that every release's protocols and files have.
     pub fn report(&self) -> IncidentReport {
-        let Self { ago_ms, lasted_ms, noticed_ms, recovered, cost: Cost { failed, refused, spared_ppm }, .. } = *self;
+        let Self {
+            ago_ms, lasted_ms, noticed_ms, recovered, cost: Cost { failed, rejected: refused, spared_ppm }, ..
+        } = *self;
         let (service, noticed_by) = (self.service.clone(), self.noticed_by.clone());
         IncidentReport {
             incident: Incident { service, ago_ms, noticed_by, noticed_ms, lasted_ms, recovered, hosts: 1 },
@@ -84,7 +86,7 @@ impl HostIncident {
 impl From<IncidentReport> for HostIncident {
     fn from(IncidentReport { incident, first_cause, cost }: IncidentReport) -> Self {
         let Incident { service, ago_ms, noticed_by, noticed_ms, lasted_ms, recovered, .. } = incident;
-        let cost = Cost { failed: cost.failed, refused: cost.refused, spared_ppm: cost.spared_ppm };
+        let cost = Cost { failed: cost.failed, rejected: cost.refused, spared_ppm: cost.spared_ppm };
         Self { service, ago_ms, lasted_ms, noticed_by, noticed_ms, recovered, first_cause, cost, ..Self::default() }
     }
 }

@@ -202,7 +202,7 @@ impl Scrape {
         })?;
         let help = "Rejected calls, by the source of the evidence.";
         self.encode_counters(to, "not_permitted_calls", help, "evidence", |service| {
-            CAUSES.into_iter().zip(service.outage_stats.refused).collect()
+            CAUSES.into_iter().zip(service.outage_stats.rejected).collect()
         })?;
         self.encode_counters(to, "transitions", "State changes of the breaker, by new state.", "to", |service| {
             let entered = STATES.into_iter().zip(service.outage_stats.entered);
@@ -227,7 +227,7 @@ impl Scrape {
         let help = "Second attempts whose success the caller got, by what happened to the first.";
         self.encode_counters(to, "second_attempts_saved", help, "cause", |service| second_attempts(service, 1))?;
         let help = "Allowed calls that a fully enforced policy would have rejected.";
-        self.encode_sums(to, "would_refuse_calls", help, |service| service.totals.would_refuse as f64)?;
+        self.encode_sums(to, "would_refuse_calls", help, |service| service.totals.would_reject as f64)?;
         let help = "Automatic recoveries, from open to closed.";
         self.encode_sums(to, "recoveries", help, |service| service.outage_stats.recovered as f64)?;
         let help = "Total duration of the automatic recoveries, from the trip to closed, in seconds.";

@@ -80,7 +80,7 @@ pub(super) async fn health(
     let guidance = context.driver().guide(proxy, target.name()).await.ok().flatten();
     let is_meant = instance.is_some() == target.instance.is_some();
     let Some(guidance) = guidance.filter(|_| is_meant) else { return Ok(HEALTHY) };
-    if guidance.refusal.is_some() && matches!(guidance.own_state, StateKind::Open | StateKind::ForcedOpen) {
+    if guidance.rejection.is_some() && matches!(guidance.own_state, StateKind::Open | StateKind::ForcedOpen) {
         Err(unserved("calls to this instance are rejected"))
     } else if guidance.weight.ppm() == 0 {
         Err(unserved("this instance is ejected as an outlier"))
@@ -114,7 +114,7 @@ async fn admit(
     let is_logged = outcomes == OutcomeReporting::Reported;
     match context.driver().ask(id, |answer| ProxyMail::Admit { service, is_logged, answer }).await {
         Ok(ProxyVerdict::Allowed { permit }) => Ok(proxy.allows(permit)),
-        Ok(ProxyVerdict::Refused { retry_after }) => Ok(proxy.refuses(retry_after)),
+        Ok(ProxyVerdict::Rejected { retry_after }) => Ok(proxy.rejects(retry_after)),
         Err(_stopped) => Err(Problem::busy()),
     }
 }
@@ -155,7 +155,7 @@ impl Proxy {
     }
 
     /// Builds a refusal. It reveals nothing about the service, because the caller may be untrusted.
-    fn refuses(self, retry_after: Option<Duration>) -> Answer {
+    fn rejects(self, retry_after: Option<Duration>) -> Answer {
         let status = match self {
             Self::Envoy => StatusCode::TOO_MANY_REQUESTS,
             Self::Nginx => StatusCode::FORBIDDEN,

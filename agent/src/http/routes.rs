@@ -126,7 +126,7 @@ async fn acquire(
         Response::Granted(permit) => json(&AnswerDocument::granted(&service, &permit, details)),
         Response::Rejected(mut rejection) => {
             rejection.service = naming.shorten(&rejection.service).to_owned();
-            json(&AnswerDocument::refused(&service, &rejection, details))
+            json(&AnswerDocument::rejected(&service, &rejection, details))
         }
         _ => Err(Problem::bug()),
     }

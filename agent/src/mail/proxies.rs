@@ -23,7 +23,7 @@ pub enum ProxyMail {
     /// How many calls nginx has refused at the gates since the last report.
     Gated(BTreeMap<ServiceName, u32>),
     /// How many errors each of HAProxy's backends has answered by itself. While it is restricted, these are refusals.
-    Refused(BTreeMap<ServiceName, u32>),
+    Rejected(BTreeMap<ServiceName, u32>),
     /// The changes in the calls that wait for a response.
     Waiting(BTreeMap<ServiceName, WaitingCalls>),
     /// How many more attempts have waited a second for each instance.

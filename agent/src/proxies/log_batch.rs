@@ -213,7 +213,7 @@ fn rounded(us: u64) -> u64 {
 }
 
 /// The upstream to which nginx passes refused calls, and the file name of its only address, where nothing listens.
-pub const REFUSAL_UPSTREAM: &str = "breakerd_refused";
+pub const REJECTION_UPSTREAM: &str = "breakerd_refused";
 
 /// Most users with a batch. One more has the batches sent early.
 const SENDERS_MAX: usize = 8;

@@ -36,7 +36,7 @@ pub(super) fn with_ages(now: MonoTime, service: &ServiceName, incident: Incident
         lasted_ms: millis(period.lasted),
         calls: period.count.calls,
         failed: period.count.failed,
-        rejected: period.refused,
+        rejected: period.rejected,
         failure_ms: period.failure_took.map(millis),
         is_shared: period.is_shared,
     });
@@ -81,7 +81,7 @@ pub(super) fn restored(incident: HostIncident, away: Duration) -> Incident {
         failing: incident.outage.map(|outage| FailingPeriod {
             lasted: Duration::from_millis(outage.lasted_ms),
             count: CallCount { calls: outage.calls, failed: outage.failed },
-            refused: outage.rejected,
+            rejected: outage.rejected,
             failure_took: outage.failure_ms.map(Duration::from_millis),
             is_shared: outage.is_shared,
             calls_before: None,

@@ -12,7 +12,7 @@ use crate::core::services::{Service, SlotId};
 impl Recorder {
     /// Returns the failures that the rejections are estimated to have avoided, in millionths.
     pub(crate) fn record_rejections(&mut self, host: Host<'_>, service: &str, calls: u32) -> u64 {
-        self.ledger.record_refused(host.state(&self.failures, &self.symptoms), host.now, service, calls)
+        self.ledger.record_rejected(host.state(&self.failures, &self.symptoms), host.now, service, calls)
             + self.ledger.record_limited(host.services(), host.now, service, calls)
     }
 

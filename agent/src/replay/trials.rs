@@ -36,7 +36,7 @@ impl<'a> Replay<'a> {
     }
 
     /// Adds refused calls, which brings the next early probe forward by as many calls.
-    pub(crate) fn add_refused(&mut self, calls: u32) {
+    pub(crate) fn add_rejected(&mut self, calls: u32) {
         let service = self.service.clone();
         self.with_context(|registry, context| registry.used(context, service.as_str(), 0, calls).ok());
     }

@@ -155,7 +155,7 @@ mod tests {
         BootId::draw(&mut StdRng::seed_from_u64(seed))
     }
 
-    fn place(message: u32, index: u8, count: u8) -> PartNumber {
+    fn part_number(message: u32, index: u8, count: u8) -> PartNumber {
         PartNumber { message, index, count }
     }
 
@@ -165,13 +165,13 @@ mod tests {
         let last = u8::try_from(PARTS_MAX).unwrap();
         let rest = MESSAGE_MAX - (PARTS_MAX - 1) * PART_MAX;
         let cannot_be = [
-            (place(1, 0, 0), &whole[..]),
-            (place(1, 2, 2), &whole[..]),
-            (place(1, 0, last + 1), &whole[..]),
-            (place(1, 255, 255), &whole[..]),
-            (place(1, 0, 2), &whole[1..]),
-            (place(1, 1, 2), &[][..]),
-            (place(1, last - 1, last), &whole[..rest + 1]),
+            (part_number(1, 0, 0), &whole[..]),
+            (part_number(1, 2, 2), &whole[..]),
+            (part_number(1, 0, last + 1), &whole[..]),
+            (part_number(1, 255, 255), &whole[..]),
+            (part_number(1, 0, 2), &whole[1..]),
+            (part_number(1, 1, 2), &[][..]),
+            (part_number(1, last - 1, last), &whole[..rest + 1]),
         ];
         for (part_number, part) in cannot_be {
             let mut partials = Partials::default();
@@ -182,10 +182,10 @@ mod tests {
             );
             assert_eq!(partials, Partials::default());
         }
-        let longest = place(1, last - 1, last);
+        let longest = part_number(1, last - 1, last);
         let mut partials = Partials::default();
         assert_eq!(partials.add(sender(1), SIZE, longest, &whole[..rest], MonoTime::START), Rejoined::Waiting);
-        let other_count = place(1, 0, last - 1);
+        let other_count = part_number(1, 0, last - 1);
         assert_eq!(partials.add(sender(1), SIZE, other_count, &whole, MonoTime::START), Rejoined::Malformed);
     }
 
@@ -194,9 +194,12 @@ mod tests {
         for again in [&[9; PART_MAX][..], &[9, 9], &[9]] {
             let mut partials = Partials::default();
             for last in [&[8, 8], again] {
-                assert_eq!(partials.add(sender(1), SIZE, place(1, 1, 2), last, MonoTime::START), Rejoined::Waiting);
+                assert_eq!(
+                    partials.add(sender(1), SIZE, part_number(1, 1, 2), last, MonoTime::START),
+                    Rejoined::Waiting
+                );
             }
-            let rejoined = partials.add(sender(1), SIZE, place(1, 0, 2), &[7; PART_MAX], MonoTime::START);
+            let rejoined = partials.add(sender(1), SIZE, part_number(1, 0, 2), &[7; PART_MAX], MonoTime::START);
             assert_eq!(rejoined, Rejoined::Whole([&[7; PART_MAX][..], &[8, 8]].concat()));
         }
     }
@@ -208,7 +211,7 @@ mod tests {
         for message in 0..=u32::try_from(PARTIALS_MAX).unwrap() {
             let now = MonoTime::from_millis(u64::from(message));
             assert_eq!(partials.give_up(now), 0);
-            assert_eq!(partials.add(sender(1), SIZE, place(message, 0, 3), &part, now), Rejoined::Waiting);
+            assert_eq!(partials.add(sender(1), SIZE, part_number(message, 0, 3), &part, now), Rejoined::Waiting);
         }
         assert_eq!(partials.give_up(MonoTime::from_millis(40)), 2);
         assert_eq!(partials.partials.len(), PARTIALS_MAX);
@@ -218,7 +221,7 @@ mod tests {
     #[test]
     fn a_message_waits_as_long_as_allowed_and_not_longer() {
         let mut partials = Partials::default();
-        partials.add(sender(1), SIZE, place(1, 0, 2), &[7; PART_MAX], MonoTime::START);
+        partials.add(sender(1), SIZE, part_number(1, 0, 2), &[7; PART_MAX], MonoTime::START);
         assert_eq!(partials.give_up(MonoTime::START + (PARTIAL_LIFE - Duration::from_nanos(1))), 0);
         assert_eq!(partials.give_up(MonoTime::START + PARTIAL_LIFE), 1);
         assert_eq!(partials, Partials::default());
@@ -228,9 +231,9 @@ mod tests {
     fn messages_of_two_senders_with_one_number_are_told_apart() {
         let mut partials = Partials::default();
         for seed in [1, 2] {
-            partials.add(sender(seed), SIZE, place(1, 0, 2), &[7; PART_MAX], MonoTime::START);
+            partials.add(sender(seed), SIZE, part_number(1, 0, 2), &[7; PART_MAX], MonoTime::START);
         }
-        let rejoined = partials.add(sender(2), SIZE, place(1, 1, 2), &[8], MonoTime::START);
+        let rejoined = partials.add(sender(2), SIZE, part_number(1, 1, 2), &[8], MonoTime::START);
         assert_eq!(rejoined, Rejoined::Whole([&[7; PART_MAX][..], &[8]].concat()));
         assert_eq!(partials.partials.len(), 1);
     }

@@ -175,7 +175,7 @@ impl SavedCluster {
 
 impl SavedService {
     pub fn of(kept: &Snapshot, outage_stats: Option<OutageStats>) -> Self {
-        let Snapshot { service, state, reason, openings, row, window, totals, latency, baseline } = kept;
+        let Snapshot { service, state, reason, trips, row, window, totals, latency, baseline } = kept;
         let (mut away_ms, mut held) = (None, None);
         match state {
             SnapshotState::Closed => {}
@@ -191,20 +191,20 @@ impl SavedService {
             }
         }
         let Counts { total, failed, slow, timeouts, host_faults, timed, duration_us } = *window;
-        let Totals { granted, rejected, would_refuse, dropped, unasked, ended, timed: known, took_us } = *totals;
+        let Totals { granted, rejected, would_reject, dropped, unasked, ended, timed: known, took_us } = *totals;
         let OutcomeCounts { succeeded, failed: failures, timed_out, throttled, ignored } = ended;
         Self {
             name: service.for_peers().into_owned(),
             away_ms,
             held,
             reason: reason.as_deref().map(str::to_owned),
-            openings: *openings,
+            openings: *trips,
             row: *row,
             window: [total, failed, slow, timeouts, host_faults, timed, duration_us],
             calls: [
                 granted,
                 rejected,
-                would_refuse,
+                would_reject,
                 dropped,
                 unasked,
                 succeeded,
@@ -269,7 +269,7 @@ impl SavedService {
             (None, None) => SnapshotState::Closed,
         };
         let [total, failed, slow, timeouts, host_faults, timed, duration_us] = self.window;
-        let [granted, rejected, would_refuse, dropped, unasked, succeeded, failures, timed_out, throttled, ignored] =
+        let [granted, rejected, would_reject, dropped, unasked, succeeded, failures, timed_out, throttled, ignored] =
             self.calls.map(|calls| calls.min(CALLS_MAX));
         let ended = OutcomeCounts { succeeded, failed: failures, timed_out, throttled, ignored };
         let [known, took_us] = self.took;
@@ -282,13 +282,13 @@ impl SavedService {
             service: ServiceName::parse(ServiceName::from_peer(&self.name).ok()?.as_str()).ok()?,
             state,
             reason: self.reason.map(Arc::from),
-            openings: self.openings,
+            trips: self.openings,
             row: self.row,
             window: Counts { total, failed, slow, timeouts, host_faults, timed, duration_us },
             totals: Totals {
                 granted,
                 rejected,
-                would_refuse,
+                would_reject,
                 dropped,
                 unasked,
                 ended,

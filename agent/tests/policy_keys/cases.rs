@@ -377,7 +377,7 @@ pub(crate) const CASES: &[Case] = &[
         setting: "cluster.authority: accelerate",
         beside: "",
         scenario: DEAD,
-        measure: Run::hosts_in_opening,
+        measure: Run::hosts_in_cluster_trip,
         one_host: [exactly(0), exactly(0)],
         three_hosts: [exactly(3), exactly(0)],
     },

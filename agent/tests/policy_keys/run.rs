@@ -100,7 +100,7 @@ impl Run {
         self.successful_probes
     }
 
-    pub(crate) fn hosts_in_opening(&self) -> u64 {
+    pub(crate) fn hosts_in_cluster_trip(&self) -> u64 {
         self.world.ids().filter(|host| self.world.number(*host, S).is_some()).count() as u64
     }
 

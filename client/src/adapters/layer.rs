@@ -276,11 +276,11 @@ impl<S: Service<R, Response = T, Error = E> + Clone, R, T, E, O: Over<T>> Servic
         let protocol = inspected.protocol;
         let state = match client.hold(&key(&request)) {
             Ok(Ok(held)) => calling(held, &mut self.inner, request, inspected),
-            Ok(Err(rejected)) => State::Refused { rejected: Some(rejected) },
+            Ok(Err(rejected)) => State::Rejected { rejected: Some(rejected) },
             // The request must use the instance that was polled ready.
             Err(asking) => State::Asking { asking, waiting: Some((renew(&mut self.inner), request, inspected)) },
         };
-        if let State::Refused { .. } | State::Late = state {
+        if let State::Rejected { .. } | State::Late = state {
             // A ready service may reserve capacity, which it releases only when called or dropped.
             drop(renew(&mut self.inner));
         }
@@ -338,7 +338,7 @@ pin_project! {
             limit: Option<(std::time::Duration, Pin<Box<Sleep>>)>,
             stream: Option<Box<ExpectedStream>>,
         },
-        Refused { rejected: Option<Rejected> },
+        Rejected { rejected: Option<Rejected> },
         Late,
     }
 }
@@ -381,13 +381,13 @@ impl<S: Service<R, Response = T, Error = E>, R, T, E, O: Over<T>> Future for Gua
                         }
                     });
                 }
-                Now::Refused { rejected } => {
+                Now::Rejected { rejected } => {
                     let rejected = rejected.take().expect("a future is not polled after it has ended");
                     return Poll::Ready(Err(CallError::Rejected(this.protocol.adapt(rejected))));
                 }
                 Now::Late => return Poll::Ready(Err(CallError::Timeout(std::time::Duration::ZERO))),
                 Now::Asking { asking, waiting } => match ready!(asking.as_mut().poll(context)) {
-                    Err(rejected) => State::Refused { rejected: Some(rejected) },
+                    Err(rejected) => State::Rejected { rejected: Some(rejected) },
                     Ok(permit) => {
                         let (mut inner, request, inspected) = waiting.take().expect("invariant: asked once");
                         calling(HeldPermit::from(permit), &mut inner, request, inspected)

@@ -128,7 +128,7 @@ impl<'s> Acquire<'s> {
         }
         match self.client.decide_at_once(self.entry, self.options.measured_by) {
             PageDecision::Go(pass) => Ok(Ok(Permit::passed(self.entry, pass))),
-            PageDecision::Refuse { word, until } => Ok(Err(Rejected::by_page(word, until))),
+            PageDecision::Reject { word, until } => Ok(Err(Rejected::by_page(word, until))),
             PageDecision::Ask(pick) => Err(self.decided(pick)),
         }
     }
@@ -189,7 +189,7 @@ impl<'s> Future for Acquire<'s> {
         }
         match self.client.decide_at_once(self.entry, self.options.measured_by) {
             PageDecision::Go(pass) => Poll::Ready(Ok(Permit::passed(self.entry, pass))),
-            PageDecision::Refuse { word, until } => {
+            PageDecision::Reject { word, until } => {
                 Poll::Ready(Err(self.client.reject_by_page(self.entry, word, until)))
             }
             PageDecision::Ask(pick) => self.ask(pick, context).map(|answer| *answer),
@@ -241,12 +241,12 @@ async fn ask_breaker<'s>(
     }
     let pick = match decision {
         PageDecision::Go(pass) => return Ok(Permit::passed(entry, pass)),
-        PageDecision::Refuse { word, until } => return Err(Rejected::by_page(word, until)),
+        PageDecision::Reject { word, until } => return Err(Rejected::by_page(word, until)),
         PageDecision::Ask(pick) => pick,
     };
     let _turn = match entry.purpose() {
         Some((word, Purpose::Probe)) if !continues => {
-            Some(entry.take_probe_turn().ok_or_else(|| entry.refuse_without_permit(word))?)
+            Some(entry.take_probe_turn().ok_or_else(|| entry.reject_without_permit(word))?)
         }
         _ => None,
     };

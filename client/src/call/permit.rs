@@ -412,7 +412,7 @@ impl<'s> Permit<'s> {
     #[must_use]
     pub fn standing(&self) -> &Standing {
         match self.parts() {
-            (_, Ok(pass)) if pass.would_be_refused() => &WOULD_REFUSE,
+            (_, Ok(pass)) if pass.would_be_rejected() => &WOULD_REJECT,
             (_, Ok(_)) => &ALLOWED,
             (_, Err(asked)) => &asked.standing,
         }
@@ -694,4 +694,4 @@ fn nanos(duration: Duration) -> u64 {
 }
 
 static ALLOWED: Standing = Standing::Allowed;
-static WOULD_REFUSE: Standing = Standing::WouldRefuse;
+static WOULD_REJECT: Standing = Standing::WouldRefuse;

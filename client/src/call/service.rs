@@ -277,7 +277,7 @@ impl Client {
             Some((entry, PageDecision::Go(pass))) => {
                 return Ok(Ok(HeldPermit::Passed(PageCall::new(Arc::clone(entry), pass))));
             }
-            Some((entry, PageDecision::Refuse { word, until })) => {
+            Some((entry, PageDecision::Reject { word, until })) => {
                 return Ok(Err(self.reject_by_page(entry, word, until)));
             }
             Some((_, PageDecision::Ask(pick))) => pick,

@@ -238,7 +238,7 @@ impl Session {
 
     /// Requests the reasons of services that have started refusing calls.
     fn ask_why(&mut self) {
-        for (service, word) in self.gather.refusing() {
+        for (service, word) in self.gather.rejecting() {
             self.send(QueuedRequest {
                 request: Request::Query { service },
                 bound: None,

@@ -127,7 +127,7 @@ pub enum AnswerDocument<'a> {
     /// The call is allowed.
     Granted(GrantedDocument<'a>),
     /// The call is rejected.
-    Refused(RefusedDocument<'a>),
+    Rejected(RejectedDocument<'a>),
 }
 
 /// A permit for an allowed call.
@@ -150,7 +150,7 @@ pub struct GrantedDocument<'a> {
 /// A rejected call.
 #[derive(Debug, Serialize)]
 #[cfg_attr(feature = "_schema", derive(schemars::JsonSchema))]
-pub struct RefusedDocument<'a> {
+pub struct RejectedDocument<'a> {
     service: &'a str,
     allowed: bool,
     rejection: &'a Rejection,
@@ -496,8 +496,8 @@ impl<'a> AnswerDocument<'a> {
 
     /// The call may not go ahead.
     #[must_use]
-    pub fn refused(service: &'a str, rejection: &'a Rejection, details: Option<&'a ServiceDetails>) -> Self {
-        Self::Refused(RefusedDocument { service, allowed: false, rejection, name: details.map(NameDocument::of) })
+    pub fn rejected(service: &'a str, rejection: &'a Rejection, details: Option<&'a ServiceDetails>) -> Self {
+        Self::Rejected(RejectedDocument { service, allowed: false, rejection, name: details.map(NameDocument::of) })
     }
 }
 

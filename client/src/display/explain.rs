@@ -319,9 +319,9 @@ fn last_trip(events: &[RecordedEvent]) -> Option<String> {
 
 /// On whose evidence the breaker is open.
 fn source(summary: &Summary<'_>) -> Option<String> {
-    let source = match summary.opening() {
+    let source = match summary.cluster_trip() {
         _ if !is_open(summary.status) => return None,
-        Some(_) if summary.is_hearsay() => "failed calls on other hosts. This host's own calls did not fail",
+        Some(_) if summary.is_on_peer_reports() => "failed calls on other hosts. This host's own calls did not fail",
         Some(_) => "failed calls on this host and its peers",
         None if summary.status.is_refused_for_its_checks() => "health checks. No real call has failed",
         None => "calls on this host",

@@ -149,8 +149,8 @@ impl<'a> Summary<'a> {
 
     /// Whether the breaker is open on peers' reports alone.
     #[must_use]
-    pub fn is_hearsay(&self) -> bool {
-        self.opening().is_some_and(|opening| opening.evidence == Evidence::Hearsay)
+    pub fn is_on_peer_reports(&self) -> bool {
+        self.cluster_trip().is_some_and(|opening| opening.evidence == Evidence::Hearsay)
     }
 
     /// The code of the reason for the current state.
@@ -169,7 +169,7 @@ impl<'a> Summary<'a> {
     }
 
     /// The cluster-wide opening that this host is in.
-    pub(super) fn opening(&self) -> Option<&'a OpeningStatus> {
+    pub(super) fn cluster_trip(&self) -> Option<&'a OpeningStatus> {
         self.status.cluster.as_ref()?.opening.as_ref().filter(|opening| opening.phase != Phase::Closed)
     }
 

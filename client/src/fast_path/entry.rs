@@ -118,7 +118,7 @@ pub(crate) enum PageDecision {
     /// The call may go ahead.
     Go(Pass),
     /// The call is refused.
-    Refuse {
+    Reject {
         /// The decision.
         word: Word,
         /// When to retry, in nanoseconds of the host's monotonic clock; 0 if unknown.
@@ -299,7 +299,7 @@ impl ServiceEntry {
         } else if word.lets_all_go() {
             PageDecision::Go(self.go(word, measured_by))
         } else if word.lets_none_go() && !self.has_ended_probe.load(Ordering::Relaxed) {
-            self.refuse(word, ticket)
+            self.reject(word, ticket)
         } else {
             self.weigh(word, ticket, measured_by)
         }
@@ -322,7 +322,7 @@ impl ServiceEntry {
             return PageDecision::Ask(Pick::Agent);
         }
         if !self.draw(word.share_ppm()) {
-            return self.refuse(word, ticket);
+            return self.reject(word, ticket);
         }
         if word.needs_permit() { PageDecision::Ask(Pick::Client) } else { PageDecision::Go(self.go(word, measured_by)) }
     }
@@ -366,7 +366,7 @@ impl ServiceEntry {
     }
 
     #[inline(always)]
-    fn refuse(&self, word: Word, ticket: u64) -> PageDecision {
+    fn reject(&self, word: Word, ticket: u64) -> PageDecision {
         // The time is read after the decision, so it belongs to that decision or a later one.
         let until = self.until(ticket).1;
         if word.lets_none_go() && until != 0 && self.claim_retry(until) {
@@ -374,7 +374,7 @@ impl ServiceEntry {
         }
         let here = self.stripes.here();
         here.add(&here.stripe.rejected, 1);
-        PageDecision::Refuse { word, until }
+        PageDecision::Reject { word, until }
     }
 
     /// Returns whether this is the first call after the retry time. The agent updates the page slightly later.
@@ -383,7 +383,7 @@ impl ServiceEntry {
     }
 
     /// Counts a call that is refused under this decision because it cannot get a permit, and returns its rejection.
-    pub(crate) fn refuse_without_permit(&self, word: Word) -> Rejected {
+    pub(crate) fn reject_without_permit(&self, word: Word) -> Rejected {
         let here = self.stripes.here();
         here.add(&here.stripe.rejected, 1);
         Rejected::by_page(word, self.until(self.ticket.load(Ordering::Acquire)).1)
@@ -437,7 +437,7 @@ impl ServiceEntry {
     /// Returns the decision and its end by this process's clock, or 0 if the end is unknown.
     #[inline(always)]
     fn until(&self, ticket: u64) -> (Word, u64) {
-        let (word, until) = self.page.refusal(slot(ticket));
+        let (word, until) = self.page.rejection(slot(ticket));
         let ahead = self.ahead.load(Ordering::Relaxed);
         (word, if until == 0 { 0 } else { until.wrapping_add_signed(ahead) })
     }
@@ -691,7 +691,7 @@ impl ServiceEntry {
         let (word, until) = self.until(ticket);
         if word.is_of(tenant(ticket)) {
             if word.lets_none_go() {
-                self.last_rejection.refused(Instant::now(), Rejected::by_page(word, until));
+                self.last_rejection.record_rejection(Instant::now(), Rejected::by_page(word, until));
             } else {
                 self.last_rejection.granted();
             }

@@ -126,7 +126,7 @@ impl MappedPage {
 
     /// Returns the decision and its retry time, in nanoseconds of the host's monotonic clock; 0 if unknown.
     #[inline(always)]
-    pub(crate) fn refusal(&self, slot: usize) -> (Word, u64) {
+    pub(crate) fn rejection(&self, slot: usize) -> (Word, u64) {
         let index = PAGE_HEADER + slot % SLOTS_MAX * SLOT_WORDS;
         read_slot([self.shared(index), self.shared(index + 1)])
     }
@@ -187,7 +187,7 @@ mod tests {
         (words[0], words[1], words[PAGE_BEAT]) = (PAGE_MAGIC, PAGE_VERSION, 5);
         (words[PAGE_HEADER + 6], words[PAGE_HEADER + 7]) = (11, 12);
         page.attach(Some(&memory(&words, PAGE_MAX, SealFlags::SHRINK))).unwrap();
-        assert_eq!((page.is_attached(), page.beat(), page.refusal(3)), (true, 5, (Word(11), 12)));
+        assert_eq!((page.is_attached(), page.beat(), page.rejection(3)), (true, 5, (Word(11), 12)));
         // Another agent may have a smaller page.
         page.attach(Some(&memory(&words[..PAGE_HEADER], 4_096, SealFlags::SHRINK))).unwrap();
         assert_eq!((page.is_attached(), page.word(3), page.word(SLOTS_MAX - 1)), (true, Word::NOBODY, Word::NOBODY));

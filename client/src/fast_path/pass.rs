@@ -23,7 +23,7 @@ impl Pass {
     }
 
     /// Whether the call goes only because the policy is not enforced.
-    pub(crate) fn would_be_refused(self) -> bool {
+    pub(crate) fn would_be_rejected(self) -> bool {
         let state = self.word.decision().map(|decision| decision.state);
         matches!(state, Some(State::Open | State::ForcedOpen))
     }

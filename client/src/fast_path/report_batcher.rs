@@ -108,7 +108,7 @@ impl ReportBatcher {
     }
 
     /// Returns up to [`WHY_MAX`] services that have started refusing calls or changed their share, with their decisions.
-    pub(crate) fn refusing(&mut self) -> Vec<(String, Word)> {
+    pub(crate) fn rejecting(&mut self) -> Vec<(String, Word)> {
         let refusing = |watched: &mut WatchedService| {
             let word = watched.entry.word().filter(|word| word.share_ppm() < 1_000_000)?;
             let decision = (word.stay(), word.share_ppm());

@@ -269,7 +269,11 @@ pub(crate) fn responses() -> Vec<Response> {
         Response::Status(StatusPage { agent: agent(), services: vec![service()], next: Some("payments".into()) }),
         Response::Status(StatusPage {
             agent: AgentStatus { gossip: GossipHealth::Running, authority: Authority::Accelerate, ..agent() },
-            services: vec![in_opening(Phase::Open), in_opening(Phase::HalfOpen), in_opening(Phase::Closed)],
+            services: vec![
+                in_cluster_trip(Phase::Open),
+                in_cluster_trip(Phase::HalfOpen),
+                in_cluster_trip(Phase::Closed),
+            ],
             next: None,
         }),
         Response::Status(StatusPage { agent: agent(), services: recoveries().into(), next: None }),
@@ -524,7 +528,7 @@ fn recoveries() -> [ServiceStatus; 3] {
     .map(|recovery| ServiceStatus { recovery: Some(recovery), ..service() })
 }
 
-fn in_opening(phase: Phase) -> ServiceStatus {
+fn in_cluster_trip(phase: Phase) -> ServiceStatus {
     let evidence = if phase == Phase::Closed { Evidence::Hearsay } else { Evidence::Cluster };
     let ends_in_ms = (phase == Phase::Open).then_some(1_200);
     let opening = OpeningStatus { number: 300, phase, since_ms: 28, ends_in_ms, evidence, entered_by: judgement() };

@@ -41,7 +41,7 @@ fn agent() -> AgentSetup {
         has_batches: false,
         is_polled: false,
         given: None,
-        guards: Guards::ON,
+        switches: RuleSwitches::ON,
     }
 }
 

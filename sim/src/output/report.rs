@@ -22,7 +22,7 @@ impl fmt::Display for Report<'_> {
             let value = value.map_or_else(|| "-".to_owned(), plain);
             writeln!(f, "{:26} {value:>12}", cut(name, 26))?;
         }
-        self.openings(f)?;
+        self.trips(f)?;
         self.faults(f)?;
         self.invariants(f)?;
         if let Some(policy) = &self.0.advised {
@@ -39,15 +39,15 @@ impl fmt::Display for Report<'_> {
 }
 
 impl Report<'_> {
-    fn openings(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+    fn trips(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let openings = &self.0.openings;
         if !openings.is_empty() {
             writeln!(f)?;
         }
-        for opening in openings.iter().take(OPENINGS_SHOWN_MAX) {
-            writeln!(f, "{}", wrapped(&opening.to_string(), Indent::LINE))?;
+        for cluster_trip in openings.iter().take(TRIPS_SHOWN_MAX) {
+            writeln!(f, "{}", wrapped(&cluster_trip.to_string(), Indent::LINE))?;
         }
-        match openings.len().saturating_sub(OPENINGS_SHOWN_MAX) {
+        match openings.len().saturating_sub(TRIPS_SHOWN_MAX) {
             0 => Ok(()),
             more => writeln!(f, "and {more} more"),
         }
@@ -118,7 +118,7 @@ fn in_ranges(names: &[&str]) -> String {
 }
 
 /// Most openings listed: two for each of some services.
-const OPENINGS_SHOWN_MAX: usize = 12;
+const TRIPS_SHOWN_MAX: usize = 12;
 
 /// Most faults listed: a mass outage has 200 alike.
 const FAULTS_SHOWN_MAX: usize = 12;

@@ -9,7 +9,7 @@ use crate::world::kinds;
 /// Returns a sentence for each kind of such settings.
 pub fn notes(scenario: &Scenario) -> Vec<String> {
     let removed =
-        scenario.gone_guards.iter().map(|guard| format!("guards.{guard} has no effect: this guard has been removed"));
+        scenario.retired_rules.iter().map(|guard| format!("guards.{guard} has no effect: this guard has been removed"));
     let services: Vec<_> = scenario.services.keys().filter_map(|name| ServiceName::parse(name).ok()).collect();
     let unused = scenario.agent.unused_keys(&services);
     let unused = (!unused.is_empty()).then(|| {

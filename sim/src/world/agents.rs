@@ -38,7 +38,7 @@ pub(crate) struct BreakerState {
     /// The number of that change.
     pub(crate) changes: u64,
     /// The opening it is in.
-    pub(crate) stay: Option<OpeningStay>,
+    pub(crate) participation: Option<Participation>,
     /// When Open ends at the latest, as it was said.
     pub(crate) open_until: Duration,
     /// How long Open was said to last.
@@ -53,7 +53,7 @@ pub(crate) struct BreakerState {
 
 /// A stay in an opening.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct OpeningStay {
+pub(crate) struct Participation {
     pub(crate) number: u64,
     /// How far it has come.
     pub(crate) phase: Phase,
@@ -62,7 +62,7 @@ pub(crate) struct OpeningStay {
     /// When it was entered.
     pub(crate) entered: Duration,
     /// Whether the host's own calls said nothing of the sort.
-    pub(crate) on_hearsay: bool,
+    pub(crate) on_peer_reports: bool,
 }
 
 impl Default for BreakerState {
@@ -71,7 +71,7 @@ impl Default for BreakerState {
             state: StateKind::Closed,
             since: Duration::ZERO,
             changes: 0,
-            stay: None,
+            participation: None,
             open_until: Duration::ZERO,
             open_for: Duration::ZERO,
             stood: None,
@@ -83,7 +83,7 @@ impl Default for BreakerState {
 
 impl BreakerState {
     /// Whether its host refuses calls, but for probes.
-    pub(crate) fn refuses(&self) -> bool {
+    pub(crate) fn rejects(&self) -> bool {
         match self.state {
             StateKind::Open | StateKind::HalfOpen | StateKind::ForcedOpen => true,
             StateKind::Closed | StateKind::Ramping | StateKind::Disabled | StateKind::MetricsOnly => false,
@@ -92,7 +92,7 @@ impl BreakerState {
 
     /// The opening it is in.
     pub(crate) fn number(&self) -> Option<u64> {
-        self.stay.map(|stay| stay.number)
+        self.participation.map(|participation| participation.number)
     }
 
     /// Whether its own calls opened it, now or since that time.
@@ -102,7 +102,7 @@ impl BreakerState {
 
     /// Open by its own calls alone.
     fn stands_alone(&self) -> bool {
-        self.stay.is_none() && matches!(self.state, StateKind::Open | StateKind::HalfOpen)
+        self.participation.is_none() && matches!(self.state, StateKind::Open | StateKind::HalfOpen)
     }
 
     fn changed(&mut self, at: Duration, transition: &Transition) {
@@ -113,7 +113,7 @@ impl BreakerState {
         self.share = None;
         if matches!(transition.to, StateKind::ForcedOpen | StateKind::Disabled | StateKind::MetricsOnly) {
             // A host takes no part in an opening during an override.
-            self.stay = None;
+            self.participation = None;
         }
         self.changes += 1;
         if let (StateKind::Open, Some(for_)) = (transition.to, transition.retry_after) {
@@ -124,22 +124,23 @@ impl BreakerState {
     fn stepped(&mut self, at: Duration, notice: &ClusterNotice) {
         let stands_alone = self.stands_alone();
         match *notice {
-            ClusterNotice::Entered { number, from, on_hearsay, .. } => {
+            ClusterNotice::Entered { number, from, on_peer_reports, .. } => {
                 if stands_alone {
                     self.stood = Some(at);
                 }
                 if from.is_some() {
                     self.open_until = at + self.open_for;
                 }
-                self.stay = Some(OpeningStay { number, phase: Phase::Open, since: at, entered: at, on_hearsay });
+                self.participation =
+                    Some(Participation { number, phase: Phase::Open, since: at, entered: at, on_peer_reports });
             }
             ClusterNotice::HalfOpen { .. } => {
-                if let Some(stay) = &mut self.stay {
-                    (stay.phase, stay.since) = (Phase::HalfOpen, at);
+                if let Some(participation) = &mut self.participation {
+                    (participation.phase, participation.since) = (Phase::HalfOpen, at);
                 }
             }
             ClusterNotice::Probe { .. } | ClusterNotice::ExtraProbe { .. } => self.claimed += 1,
-            ClusterNotice::Left { .. } => self.stay = None,
+            ClusterNotice::Left { .. } => self.participation = None,
             ClusterNotice::Probed { .. } => {}
         }
     }
@@ -164,8 +165,8 @@ impl AgentStates {
         self.at(host, path).cloned().unwrap_or_default()
     }
 
-    pub(crate) fn refuses(&self, host: usize, path: PathId) -> bool {
-        self.at(host, path).is_some_and(BreakerState::refuses)
+    pub(crate) fn rejects(&self, host: usize, path: PathId) -> bool {
+        self.at(host, path).is_some_and(BreakerState::rejects)
     }
 
     pub(crate) fn number(&self, host: usize, path: PathId) -> Option<u64> {

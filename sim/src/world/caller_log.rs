@@ -158,7 +158,7 @@ impl CallerLog {
             service: facts.roster.name(service).to_owned(),
             succeeded: sum(|bin| bin.good),
             failed: sum(|bin| bin.failed),
-            rejected: sum(|bin| bin.refused),
+            rejected: sum(|bin| bin.rejected),
             latency: self.calls.get(&service).map(latency).unwrap_or_default(),
         }
     }

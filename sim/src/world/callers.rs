@@ -145,7 +145,7 @@ enum CallResult {
     /// It took too long.
     Late,
     /// It was not allowed.
-    Refused,
+    Rejected,
     /// Its caller left, before or after a response was due.
     Left {
         is_overdue: bool,

@@ -138,14 +138,14 @@ impl World {
         Asked { service: instance, ..asked }
     }
 
-    pub(crate) fn refused(&self, asked: &Asked) {
+    pub(crate) fn rejected(&self, asked: &Asked) {
         let (at, Asked { host, service, .. }) = (self.now(), asked);
         let state = &mut *self.lock();
         let (odds, capacity) = (state.odds(at, *host, *service), state.capacity(at, *service));
         // A rate limit applies whatever the service could bear, and is no sign of an incident.
         let is_intended = state.facts.ledger.last(*host, *service).rate_limited == Some(at);
         let needless = if is_intended { 0.0 } else { state.spare.rejected(*service, capacity, odds) };
-        state.facts.ledger.bin(*service, asked.at).refused += 1;
+        state.facts.ledger.bin(*service, asked.at).rejected += 1;
         state.facts.ledger.needless += needless;
         state.experience_attempt(at, *host, *service);
         if !is_intended {
@@ -279,7 +279,7 @@ impl World {
         if reported == Reported::Good {
             scopes::record_success(at, facts.roster.levels(service));
         }
-        if reported != Reported::Failed && facts.roster.levels(service).iter().any(|it| facts.agents.refuses(host, *it))
+        if reported != Reported::Failed && facts.roster.levels(service).iter().any(|it| facts.agents.rejects(host, *it))
         {
             facts.ledger.last_mut(host, service).unrefuted_probes += 1;
         }

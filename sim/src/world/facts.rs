@@ -11,7 +11,7 @@ use breaker_agent::core::digest::PeerReport;
 use breaker_client::wire::State;
 
 use crate::outcome::twin::TwinFigures;
-use crate::outcome::{CallerFigures, InvariantOutcome, Moment, OpeningOutcome, PartitionOutcome};
+use crate::outcome::{CallerFigures, InvariantOutcome, Moment, PartitionOutcome, TripOutcome};
 use crate::series::Series;
 
 use super::HostChange;
@@ -87,7 +87,7 @@ pub struct Findings {
     /// The verdict on each invariant.
     pub invariants: Vec<InvariantOutcome>,
     /// Which breakers opened, and by what.
-    pub openings: Vec<OpeningOutcome>,
+    pub trips: Vec<TripOutcome>,
     /// The hit counts of the faults that the world applies or observes; 0 for the others.
     pub bit: Vec<u64>,
     /// What it looked like over time.
@@ -107,7 +107,7 @@ pub(crate) struct Facts {
 impl Facts {
     /// Returns whether a host's breaker rejects a service's calls, at any level of its path.
     pub(crate) fn has_tripped(&self, host: usize, service: PathId) -> bool {
-        self.roster.levels(service).iter().any(|level| self.agents.refuses(host, *level))
+        self.roster.levels(service).iter().any(|level| self.agents.rejects(host, *level))
     }
 
     /// Returns whether a host has tripped, or has limited a service's calls since an outage began.

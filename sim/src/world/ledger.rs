@@ -71,7 +71,7 @@ pub(crate) struct Bin {
     /// Those of them that left their host, but could not have succeeded.
     pub(crate) futile: u32,
     /// Attempts that a breaker refused.
-    pub(crate) refused: u32,
+    pub(crate) rejected: u32,
     /// Attempts that were let through.
     pub(crate) granted: u32,
     /// Those of them that a breaker let through while it was HalfOpen.

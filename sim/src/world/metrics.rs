@@ -142,7 +142,7 @@ impl MetricsCollector {
             ("unrelated_served", facts.ledger.unrelated.served_share()),
             ("cost", losses.map(Losses::cost)),
             ("succeeded_calls", Some(facts.ledger.total(|bin| bin.good))),
-            ("rejected_calls", Some(facts.ledger.total(|bin| bin.refused))),
+            ("rejected_calls", Some(facts.ledger.total(|bin| bin.rejected))),
             ("second_attempts", facts.ledger.second_attempts.map(|all| all.made as f64)),
             ("saved_requests", facts.ledger.second_attempts.map(|all| all.saved as f64)),
             ("needless_rejections", Some(facts.ledger.needless.round())),

@@ -39,7 +39,7 @@ impl HostStates {
 
     pub(super) fn series(&self, facts: &Facts, end: Duration, bands: Vec<Band>) -> Series {
         let unserved = |path: &PathId| -> u64 {
-            facts.ledger.bins(*path).iter().map(|bin| u64::from(bin.failed) + u64::from(bin.refused)).sum()
+            facts.ledger.bins(*path).iter().map(|bin| u64::from(bin.failed) + u64::from(bin.rejected)).sum()
         };
         let mut paths: Vec<_> = facts.roster.services().map(|(path, _)| path).collect();
         paths.sort_by_cached_key(|path| Reverse(unserved(path)));
@@ -93,7 +93,7 @@ fn service(name: &str, bins: &[Bin], step: usize) -> ServiceSeries {
         name: name.to_owned(),
         succeeded: rate(|bin| bin.good).chunks(step).map(mean).collect(),
         failed: rate(|bin| bin.failed).chunks(step).map(mean).collect(),
-        rejected: rate(|bin| bin.refused).chunks(step).map(mean).collect(),
+        rejected: rate(|bin| bin.rejected).chunks(step).map(mean).collect(),
         offered: rate(|bin| bin.offered).chunks(step).map(peak).collect(),
         capacity: each(&|bin| bin.capacity).chunks(step).map(mean).collect(),
         queue_delay: each(&|bin| bin.delay.as_secs_f64() * 1_000.0).chunks(step).map(peak).collect(),

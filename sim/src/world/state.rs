@@ -24,7 +24,6 @@ use super::facts::{Facts, WorldEvent};
 use super::ledger::Ledger;
 use super::metrics::MetricsCollector;
 use super::odds::{Odds, OddsCache};
-use super::openings::Openings;
 use super::oracle::{CurrentCapacity, Oracle};
 use super::overrides::OverrideRegister;
 use super::permits::Permits;
@@ -33,6 +32,7 @@ use super::rejections::SpareCapacity;
 use super::roster::{PathId, Roster};
 use super::service::{Answer, Call, Note, Quota, ServiceQueue};
 use super::timeline::Timeline;
+use super::trips::Trips;
 use super::truth::{Truth, Window};
 use super::views::ViewLog;
 use super::{Clock, trace_events};
@@ -60,7 +60,7 @@ pub(super) struct State {
     pub(super) judge: Judge,
     pub(super) watch: MetricsCollector,
     pub(super) plots: HostStates,
-    pub(super) openings: Openings,
+    pub(super) trips: Trips,
     pub(super) views: ViewLog,
     pub(super) recorder: Recorder,
     pub(super) clock: Clock,
@@ -99,7 +99,7 @@ impl State {
             judge: Judge::new(),
             watch: MetricsCollector::new(&run.scenario.faults, &roster),
             plots: HostStates::new(&roster),
-            openings: Openings::default(),
+            trips: Trips::default(),
             views: ViewLog::default(),
             recorder: recorder.clone(),
             clock: Arc::new(|| Duration::ZERO),
@@ -120,7 +120,7 @@ impl State {
         self.watch.see(&self.facts, at, what);
         self.judge.see(&self.facts, at, what);
         self.plots.see(&self.facts, at, what);
-        self.openings.see(at, what);
+        self.trips.see(at, what);
         self.timeline.see(&self.facts, at, what);
     }
 

@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use breaker_agent::core::breaker::notice::{ClusterNotice, HostNotice, Notice, Transition, WayIn};
 use breaker_agent::core::breaker::state::StateKind;
-use breaker_agent::core::digest::{FailureDigest, PeerReport, Phase, Stay};
+use breaker_agent::core::digest::{FailureDigest, Participation, PeerReport, Phase};
 use breaker_agent::core::judgement::Judgement;
 use breaker_agent::core::name::{HostId, ServiceName};
 use breaker_agent::core::reason::Reason;
@@ -19,7 +19,7 @@ use crate::fabric::node_name;
 use crate::plan::{Callers, Cuts, FabricKind, Fault, FaultKind, Link, Mode, Scenario, Service, Shape, Zone};
 
 /// A world with methods to drive it.
-pub(crate) struct Stand {
+pub(crate) struct Fixture {
     pub(crate) world: World,
     now: Arc<AtomicU64>,
 }
@@ -65,7 +65,7 @@ pub(crate) fn fault(from_s: u64, to_s: u64, what: FaultKind) -> Fault {
     Fault { at: from, lasts: Some(to - from), what }
 }
 
-impl Stand {
+impl Fixture {
     /// A world whose hosts have all started.
     pub(crate) fn of(run: &Run) -> Self {
         let (world, now) = (World::new(run, &Recorder::hashing()), Arc::new(AtomicU64::new(0)));
@@ -111,7 +111,7 @@ impl Stand {
 
     /// The agent of a host does something else with calls from now on.
     pub(crate) fn changes(&self, host: usize, service: &str, to: StateKind) -> &Self {
-        let from = self.place(host, service).state;
+        let from = self.breaker_state(host, service).state;
         let retry_after = (to == StateKind::Open).then_some(OPEN);
         let at = MonoTime::START;
         self.notice(
@@ -123,30 +123,30 @@ impl Stand {
 
     /// A host enters an opening; two failing hosts were needed.
     pub(crate) fn enters(&self, host: usize, service: &str, entered: Entered) -> &Self {
-        let Entered { number, how, on_hearsay } = entered;
-        let from = self.place(host, service).number();
+        let Entered { number, how, on_peer_reports } = entered;
+        let from = self.breaker_state(host, service).number();
         let judged = Judgement { span: Duration::from_millis(256), hosts_needed: 2, ..Judgement::default() };
-        let step = ClusterNotice::Entered { number, from, how, on_hearsay, judged };
+        let step = ClusterNotice::Entered { number, from, how, on_peer_reports, judged };
         self.notice(host, service, &Notice::Cluster(step));
-        if !self.place(host, service).refuses() {
+        if !self.breaker_state(host, service).rejects() {
             self.changes(host, service, StateKind::Open);
         }
         self
     }
 
     pub(crate) fn half_opens(&self, host: usize, service: &str) -> &Self {
-        let number = self.place(host, service).number().unwrap();
+        let number = self.breaker_state(host, service).number().unwrap();
         self.notice(host, service, &Notice::Cluster(ClusterNotice::HalfOpen { number }));
         self.changes(host, service, StateKind::HalfOpen)
     }
 
     pub(crate) fn probes(&self, host: usize, service: &str, probe: u32) -> &Self {
-        let number = self.place(host, service).number().unwrap_or(1);
+        let number = self.breaker_state(host, service).number().unwrap_or(1);
         self.notice(host, service, &Notice::Cluster(ClusterNotice::Probe { number, probe }))
     }
 
     pub(crate) fn closes(&self, host: usize, service: &str) -> &Self {
-        let number = self.place(host, service).number().unwrap();
+        let number = self.breaker_state(host, service).number().unwrap();
         let reason = Reason::ProbesSucceeded { probes: 3 };
         self.notice(host, service, &Notice::Cluster(ClusterNotice::Left { number, reason }));
         self.changes(host, service, StateKind::Closed)
@@ -154,9 +154,10 @@ impl Stand {
 
     /// A host takes in that another is in an opening.
     pub(crate) fn hears(&self, host: usize, of: usize, service: &str, number: u64) -> &Self {
-        let stay = Stay { number, phase: Phase::Open, age: Duration::ZERO, probes: Probes::default() };
+        let participation =
+            Participation { number, phase: Phase::Open, age: Duration::ZERO, probes: Probes::default() };
         let mut digest = FailureDigest::of(ServiceName::parse(service).unwrap(), StateKind::Open);
-        digest.stay = Some(stay);
+        digest.participation = Some(participation);
         let host_id = HostId::new(&node_name(of));
         let peer_report = PeerReport { host: host_id, incarnation: 1, age: Duration::ZERO, digest };
         self.world.observe(host, 1, self.now(), Observed::Report(&peer_report));
@@ -200,7 +201,7 @@ impl Stand {
 
     /// A host asks and is refused.
     pub(crate) fn asks(&self, host: usize, service: &str) -> &Self {
-        self.world.refused(&self.world.ask(host, self.path(service)));
+        self.world.rejected(&self.world.ask(host, self.path(service)));
         self
     }
 
@@ -224,7 +225,7 @@ impl Stand {
         broken.map(|invariant| invariant.name).collect()
     }
 
-    fn place(&self, host: usize, service: &str) -> agents::BreakerState {
+    fn breaker_state(&self, host: usize, service: &str) -> agents::BreakerState {
         let path = self.path(service);
         self.world.lock().facts.agents.of(host, path)
     }
@@ -239,17 +240,17 @@ impl Stand {
 pub(crate) struct Entered {
     pub(crate) number: u64,
     pub(crate) how: WayIn,
-    pub(crate) on_hearsay: bool,
+    pub(crate) on_peer_reports: bool,
 }
 
 /// A host judges for itself.
 pub(crate) fn started(number: u64) -> Entered {
-    Entered { number, how: WayIn::Started, on_hearsay: false }
+    Entered { number, how: WayIn::Started, on_peer_reports: false }
 }
 
 /// A host follows the others.
 pub(crate) fn adopted(number: u64) -> Entered {
-    Entered { number, how: WayIn::Adopted, on_hearsay: true }
+    Entered { number, how: WayIn::Adopted, on_peer_reports: true }
 }
 
 /// How long Open lasts on the stand.
@@ -262,25 +263,25 @@ fn everything_that_is_noticed_is_in_the_trace() {
             let recorder = Recorder::hashing();
             let run = run(2, &["a"], vec![fault(1, 2, FaultKind::Delay { by: Duration::ZERO })]);
             let world = World::new(&run, &recorder);
-            let stand = Stand { world, now: Arc::default() };
+            let fixture = Fixture { world, now: Arc::default() };
             let steps: [&dyn Fn(); 6] = [
                 &|| {
-                    stand.lives(0, HostChange::Started);
+                    fixture.lives(0, HostChange::Started);
                 },
                 &|| {
-                    stand.fault(0, FaultEdge::Begins);
+                    fixture.fault(0, FaultEdge::Begins);
                 },
                 &|| {
-                    stand.changes(0, "a", StateKind::Open);
+                    fixture.changes(0, "a", StateKind::Open);
                 },
                 &|| {
-                    stand.enters(0, "a", started(1));
+                    fixture.enters(0, "a", started(1));
                 },
                 &|| {
-                    stand.notice(0, "a", &Notice::Exceeded(Reason::ProbeFailed));
+                    fixture.notice(0, "a", &Notice::Exceeded(Reason::ProbeFailed));
                 },
                 &|| {
-                    stand.say(0, HostNotice::Isolated(true));
+                    fixture.say(0, HostNotice::Isolated(true));
                 },
             ];
             steps[..until].iter().for_each(|step| step());
@@ -293,17 +294,17 @@ fn everything_that_is_noticed_is_in_the_trace() {
 
 #[test]
 fn the_picture_of_a_host_is_the_state_furthest_from_closed() {
-    let stand = Stand::of(&run(1, &["a", "b"], vec![]));
-    stand.until(100).changes(0, "a", StateKind::HalfOpen).until(200).changes(0, "b", StateKind::Open);
-    stand
+    let fixture = Fixture::of(&run(1, &["a", "b"], vec![]));
+    fixture.until(100).changes(0, "a", StateKind::HalfOpen).until(200).changes(0, "b", StateKind::Open);
+    fixture
         .until(300)
         .say(0, HostNotice::Isolated(true))
         .until(400)
         .lives(0, HostChange::Paused)
         .until(500)
         .lives(0, HostChange::Crashed);
-    stand.until(600).lives(0, HostChange::Started);
-    let lane = stand.finish().series.lanes.remove(0);
+    fixture.until(600).lives(0, HostChange::Started);
+    let lane = fixture.finish().series.lanes.remove(0);
     let (times, states): (Vec<_>, Vec<_>) = lane.states.into_iter().unzip();
     assert_eq!(times, [0.0, 0.1, 0.2, 0.3, 0.4, 0.5, 0.6]);
     assert_eq!(states.iter().map(|state| state.letter).collect::<String>(), "CHOOPXC");
@@ -312,9 +313,9 @@ fn the_picture_of_a_host_is_the_state_furthest_from_closed() {
 
 #[test]
 fn all_series_have_a_value_for_each_bin() {
-    let stand = Stand::of(&run(1, &["a", "b"], vec![]));
-    stand.until(1_000).call(0, "a", AttemptOutcome::Good).until(2_000);
-    let series = stand.finish().series;
+    let fixture = Fixture::of(&run(1, &["a", "b"], vec![]));
+    fixture.until(1_000).call(0, "a", AttemptOutcome::Good).until(2_000);
+    let series = fixture.finish().series;
     let lengths = series.services.iter().flat_map(|it| [&it.offered, &it.capacity, &it.succeeded, &it.queue_delay]);
     assert!(lengths.into_iter().all(|values| values.len() == 20));
     assert_eq!(series.services[0].succeeded[10], 1.0, "one call in that second");
@@ -323,29 +324,30 @@ fn all_series_have_a_value_for_each_bin() {
 
 #[test]
 fn a_call_dropped_without_a_word_has_left_the_books() {
-    let stand = Stand::of(&run(1, &["a"], vec![]));
-    let path = stand.path("a");
-    let attempt = stand.world.grant(&stand.world.ask(0, path), None);
-    assert_eq!(stand.world.lock().facts.ledger.in_flight(path), 1);
+    let fixture = Fixture::of(&run(1, &["a"], vec![]));
+    let path = fixture.path("a");
+    let attempt = fixture.world.grant(&fixture.world.ask(0, path), None);
+    assert_eq!(fixture.world.lock().facts.ledger.in_flight(path), 1);
     drop(attempt);
-    assert_eq!(stand.world.lock().facts.ledger.in_flight(path), 0);
+    assert_eq!(fixture.world.lock().facts.ledger.in_flight(path), 0);
 }
 
 #[test]
 fn a_run_is_over_when_all_faults_are_and_all_was_closed_for_long() {
-    let stand = Stand::of(&run(2, &["a"], vec![fault(1, 2, FaultKind::Partition { groups: vec![], cuts: Cuts::All })]));
-    stand.until(1_000).fault(0, FaultEdge::Begins).until(60_000);
-    assert!(!stand.world.is_over(stand.now()), "the fault goes on");
-    stand.fault(0, FaultEdge::Ends).changes(0, "a", StateKind::Open).until(120_000);
-    assert!(!stand.world.is_over(stand.now()), "a host refuses");
-    stand.changes(0, "a", StateKind::Closed).call(0, "a", AttemptOutcome::Good).until(150_000);
-    assert!(!stand.world.is_over(stand.now()), "not yet for long");
-    stand.until(150_300);
-    assert!(stand.world.is_over(stand.now()));
+    let fixture =
+        Fixture::of(&run(2, &["a"], vec![fault(1, 2, FaultKind::Partition { groups: vec![], cuts: Cuts::All })]));
+    fixture.until(1_000).fault(0, FaultEdge::Begins).until(60_000);
+    assert!(!fixture.world.is_over(fixture.now()), "the fault goes on");
+    fixture.fault(0, FaultEdge::Ends).changes(0, "a", StateKind::Open).until(120_000);
+    assert!(!fixture.world.is_over(fixture.now()), "a host refuses");
+    fixture.changes(0, "a", StateKind::Closed).call(0, "a", AttemptOutcome::Good).until(150_000);
+    assert!(!fixture.world.is_over(fixture.now()), "not yet for long");
+    fixture.until(150_300);
+    assert!(fixture.world.is_over(fixture.now()));
 }
 
 #[test]
 fn a_run_without_faults_goes_on_to_its_end() {
-    let stand = Stand::of(&run(2, &["a"], vec![]));
-    assert!(!stand.until(200_000).world.is_over(stand.now()));
+    let fixture = Fixture::of(&run(2, &["a"], vec![]));
+    assert!(!fixture.until(200_000).world.is_over(fixture.now()));
 }

@@ -16,8 +16,8 @@ use crate::series::Band;
 
 use super::facts::{Facts, WorldEvent};
 use super::metrics::{DownService, FULL_SHARE, Milestones};
-use super::openings::opened_by;
 use super::roster::PathId;
+use super::trips::opened_by;
 
 /// Collects the moments of a run.
 pub(super) struct Timeline {
@@ -80,7 +80,7 @@ impl Timeline {
                     }
                     self.ever_tripped.insert(*host);
                 }
-                self.opened.extend(facts.agents.refuses(*host, *path).then_some(*host));
+                self.opened.extend(facts.agents.rejects(*host, *path).then_some(*host));
                 if matches!(changed.reason, Reason::Overloaded(_)) {
                     self.limit(facts, at, (*host, *path), &changed.reason.to_string());
                 }
@@ -169,7 +169,7 @@ impl Timeline {
             (Mode::Unguarded, ..) => "no breaker guarded the calls".to_owned(),
             (mode, ..) if !mode.has_agents() => format!("each host decided by the rule {}", mode.as_str()),
             (_, Some(outage), None) if !self.limited.is_empty() => format!("callers {were} protected {outage}"),
-            _ if tripped.is_empty() && facts.ledger.total(|bin| bin.refused) > 0.0 => {
+            _ if tripped.is_empty() && facts.ledger.total(|bin| bin.rejected) > 0.0 => {
                 "no breaker tripped by itself, but commands or limits rejected calls".to_owned()
             }
             _ if tripped.is_empty() => "no breaker tripped".to_owned(),
@@ -249,7 +249,7 @@ type Span<'a> = (&'a Fault, Duration, Option<Duration>);
 
 fn are_all_closed(facts: &Facts) -> bool {
     let mut breakers = facts.truth.live().flat_map(|host| facts.agents.paths(host));
-    breakers.all(|(_, breaker)| !breaker.refuses() && breaker.state != StateKind::Ramping)
+    breakers.all(|(_, breaker)| !breaker.rejects() && breaker.state != StateKind::Ramping)
 }
 
 /// The most services whose first limit is told.
@@ -260,52 +260,52 @@ const MOMENTS_MAX: usize = 30;
 
 #[cfg(test)]
 mod tests {
-    use super::super::tests::{Stand, fault, run};
+    use super::super::tests::{Fixture, fault, run};
     use super::super::{FaultEdge, HostChange};
     use super::*;
     use crate::plan::{Cuts, Down, Endpoint};
 
-    fn told(stand: &Stand) -> Vec<String> {
-        stand.finish().timeline.into_iter().map(|moment| moment.text).collect()
+    fn told(fixture: &Fixture) -> Vec<String> {
+        fixture.finish().timeline.into_iter().map(|moment| moment.text).collect()
     }
 
     #[test]
     fn protection_names_the_live_hosts_that_lost_each_service() {
         let second = vec![Endpoint::Host(1), Endpoint::Host(2), Endpoint::Service("b".to_owned())];
         let cut = FaultKind::Partition { groups: vec![vec![Endpoint::Host(0)], second], cuts: Cuts::All };
-        let stand = Stand::of(&run(3, &["a", "b"], vec![fault(1, 9, cut)]));
-        stand.lives(2, HostChange::Crashed).until(1_000).fault(0, FaultEdge::Begins);
-        stand.until(2_000).changes(0, "b", StateKind::Open).until(3_000).changes(1, "a", StateKind::Open);
+        let fixture = Fixture::of(&run(3, &["a", "b"], vec![fault(1, 9, cut)]));
+        fixture.lives(2, HostChange::Crashed).until(1_000).fault(0, FaultEdge::Begins);
+        fixture.until(2_000).changes(0, "b", StateKind::Open).until(3_000).changes(1, "a", StateKind::Open);
         let expected = ["All protected: calls to b are rejected on h0", "All protected: calls to a are rejected on h1"];
-        assert_eq!(told(&stand)[1..], expected);
+        assert_eq!(told(&fixture)[1..], expected);
     }
 
     #[test]
     fn a_later_outage_does_not_protect_from_an_earlier_one() {
         let down = || FaultKind::ServiceDown { service: "a".to_owned(), mode: Down::Refuse };
-        let stand = Stand::of(&run(1, &["a"], vec![fault(1, 2, down()), fault(10, 20, down())]));
-        stand.until(1_000).fault(0, FaultEdge::Begins).until(2_000).fault(0, FaultEdge::Ends);
-        stand.until(10_000).fault(1, FaultEdge::Begins).until(11_000).changes(0, "a", StateKind::Open);
-        assert_eq!(stand.metric("first_trip_ms"), None);
-        assert_eq!(told(&stand).iter().filter(|text| text.starts_with("All protected")).count(), 1);
+        let fixture = Fixture::of(&run(1, &["a"], vec![fault(1, 2, down()), fault(10, 20, down())]));
+        fixture.until(1_000).fault(0, FaultEdge::Begins).until(2_000).fault(0, FaultEdge::Ends);
+        fixture.until(10_000).fault(1, FaultEdge::Begins).until(11_000).changes(0, "a", StateKind::Open);
+        assert_eq!(fixture.metric("first_trip_ms"), None);
+        assert_eq!(told(&fixture).iter().filter(|text| text.starts_with("All protected")).count(), 1);
     }
 
     #[test]
     fn time_without_demand_is_no_recovery() {
         let down = FaultKind::ServiceDown { service: "a".to_owned(), mode: Down::Refuse };
-        let stand = Stand::of(&run(1, &["a"], vec![fault(1, 2, down)]));
-        stand.until(1_000).fault(0, FaultEdge::Begins).until(2_000).fault(0, FaultEdge::Ends);
-        stand.until(10_000).rejects(0, "a").until(30_000);
-        assert_eq!(stand.metric("recovered_ms"), None);
-        assert_eq!(stand.finish().warnings[0], "demand was not fully served again after the last fault");
+        let fixture = Fixture::of(&run(1, &["a"], vec![fault(1, 2, down)]));
+        fixture.until(1_000).fault(0, FaultEdge::Begins).until(2_000).fault(0, FaultEdge::Ends);
+        fixture.until(10_000).rejects(0, "a").until(30_000);
+        assert_eq!(fixture.metric("recovered_ms"), None);
+        assert_eq!(fixture.finish().warnings[0], "demand was not fully served again after the last fault");
     }
 
     #[test]
     fn faults_that_differ_only_in_their_service_are_told_once() {
         let down =
             |service: &str| fault(1, 2, FaultKind::ServiceDown { service: service.to_owned(), mode: Down::Hang });
-        let stand = Stand::of(&run(1, &["a", "b"], vec![down("a"), down("b")]));
-        stand.until(1_000).fault(0, FaultEdge::Begins).fault(1, FaultEdge::Begins);
-        assert_eq!(told(&stand), ["Outage of a and b: calls hang"]);
+        let fixture = Fixture::of(&run(1, &["a", "b"], vec![down("a"), down("b")]));
+        fixture.until(1_000).fault(0, FaultEdge::Begins).fault(1, FaultEdge::Begins);
+        assert_eq!(told(&fixture), ["Outage of a and b: calls hang"]);
     }
 }

@@ -29,13 +29,13 @@ pub(super) fn notice(recorder: &Recorder, at: Duration, host: &str, service: &st
 
 fn describe(notice: &ClusterNotice) -> (&'static str, u64, String) {
     match notice {
-        ClusterNotice::Entered { number, from, how, on_hearsay, judged } => {
+        ClusterNotice::Entered { number, from, how, on_peer_reports, judged } => {
             let how = match how {
                 WayIn::Started => "started",
                 WayIn::Joined => "joined",
                 WayIn::Adopted => "adopted",
             };
-            let whose = if *on_hearsay { "on hearsay" } else { "with own evidence" };
+            let whose = if *on_peer_reports { "on hearsay" } else { "with own evidence" };
             let from = from.map(|from| format!(" from {from}")).unwrap_or_default();
             ("entered", *number, format!("{how}{from} {whose}: {}", judgement(judged)))
         }
@@ -54,11 +54,11 @@ fn judgement(judged: &Judgement) -> String {
         Scope::Zone => "zone",
         Scope::All => "all",
     };
-    let Judgement { failed, calls, failed_needed, failing_hosts, standing_hosts, hosts_needed, callers, .. } = judged;
+    let Judgement { failed, calls, failed_needed, failing_hosts, tripped_hosts, hosts_needed, callers, .. } = judged;
     let span = judged.span.as_millis();
     format!(
         "{failed}/{calls} failed in {span} ms ({failed_needed} needed) on {failing_hosts}/{callers} hosts \
-         ({standing_hosts} standing, {hosts_needed} needed) of {scope}"
+         ({tripped_hosts} standing, {hosts_needed} needed) of {scope}"
     )
 }
 

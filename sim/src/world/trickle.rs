@@ -27,7 +27,7 @@ impl Facts {
                 let bins = |path: &PathId| self.ledger.bins(*path).iter().take(bin_of(*to)).skip(bin_of(*from));
                 paths.iter().flat_map(bins).map(|bin| u64::from(count(bin))).sum()
             };
-            let all = sum(instances, |bin| bin.granted + bin.refused);
+            let all = sum(instances, |bin| bin.granted + bin.rejected);
             let share = if self.roster.is_ordered(list) { 1.0 } else { dead.len() as f64 / instances.len() as f64 };
             trickle.all += all;
             trickle.to_dead += sum(dead, |bin| bin.granted);

@@ -25,7 +25,7 @@ impl Facts {
         let trouble = self.trouble();
         let during = trouble.start + SETTLING_TIME..trouble.end;
         let after = trouble.end + recovery_time(slowest)..self.roster.duration;
-        let (allowed, successes) = (|bin: &Bin| (bin.granted, bin.refused), |bin: &Bin| (bin.good, bin.failed));
+        let (allowed, successes) = (|bin: &Bin| (bin.granted, bin.rejected), |bin: &Bin| (bin.good, bin.failed));
         let of_service =
             |service: &PathId| (self.roster.name(*service).to_owned(), self.fraction(&[*service], &during, successes));
         let names = services.iter().map(|service| self.roster.name(*service));

@@ -3,7 +3,7 @@
 use breaker_client::wire::State;
 use breaker_tests::harness::{Agent, Cluster, Folder, member, wait_for};
 
-fn refuses(agent: &Agent) -> bool {
+fn rejects(agent: &Agent) -> bool {
     let services = agent.status().services;
     services.iter().any(|service| service.service == "reports" && service.state == State::Open)
 }
@@ -20,7 +20,7 @@ fn all_hosts_refuse_what_two_of_them_ping_in_vain() {
     let pings = |agents: &[Agent]| agents.iter().map(|agent| agent.counter("health_checks")).sum::<u64>();
     wait_for("pings", || (pings(&cluster.agents) >= 6).then_some(()));
     std::fs::remove_file(&file).expect("it is there");
-    let all_refuse = |agents: &[Agent]| agents.iter().chain([&stranger]).all(refuses).then_some(());
+    let all_refuse = |agents: &[Agent]| agents.iter().chain([&stranger]).all(rejects).then_some(());
     wait_for("all hosts to refuse it", || all_refuse(&cluster.agents));
 
     // The next host pings in the place of one that dies.
@@ -47,7 +47,7 @@ fn a_host_that_can_run_a_check_takes_over_from_those_that_cannot() {
             |agent: &Agent| agent.notices().iter().any(|notice| notice.code == "health_check_cannot_start");
         cluster.agents.iter().all(has_notice).then_some(())
     });
-    assert!(!cluster.agents.iter().any(refuses));
+    assert!(!cluster.agents.iter().any(rejects));
     let able = member("z", Some(&cluster.ring), &[cluster.agents[0].gossip_address()], &config("false")).start();
-    wait_for("all hosts to refuse it", || cluster.agents.iter().chain([&able]).all(refuses).then_some(()));
+    wait_for("all hosts to refuse it", || cluster.agents.iter().chain([&able]).all(rejects).then_some(()));
 }

@@ -41,9 +41,9 @@ fn call(agents: &[Agent], how: &str) {
 }
 
 /// The opening each agent is in.
-fn openings(agents: &[Agent]) -> Vec<Option<u64>> {
-    let opening = |agent: &Agent| agent.service("pay").cluster?.opening.map(|opening| opening.number);
-    agents.iter().map(opening).collect()
+fn cluster_trips(agents: &[Agent]) -> Vec<Option<u64>> {
+    let cluster_trip = |agent: &Agent| agent.service("pay").cluster?.opening.map(|cluster_trip| cluster_trip.number);
+    agents.iter().map(cluster_trip).collect()
 }
 
 /// The agent of a released commit.
@@ -134,11 +134,11 @@ fn trip_and_recover_together(commit: &str, coverage: &str) {
         call(&agents[..1], "false");
         call(&agents[1..], "true");
     }
-    assert_eq!(openings(&agents), [None; 4], "one host in trouble opens nothing for anybody");
+    assert_eq!(cluster_trips(&agents), [None; 4], "one host in trouble opens nothing for anybody");
 
     let opened = wait_for("all to refuse a dead service", || {
         call(&agents, "false");
-        let opened = openings(&agents);
+        let opened = cluster_trips(&agents);
         opened.iter().all(Option::is_some).then_some(opened)
     });
     assert_eq!(opened, [Some(1); 4], "one opening for all");
@@ -162,7 +162,7 @@ fn trip_and_recover_together(commit: &str, coverage: &str) {
         call(&agents, "true");
         agents.iter().all(|agent| agent.service("pay").state == State::Closed).then_some(())
     });
-    assert!(openings(&agents).iter().all(|number| number.is_none_or(|number| number == 1)), "no second opening");
+    assert!(cluster_trips(&agents).iter().all(|number| number.is_none_or(|number| number == 1)), "no second opening");
 }
 
 #[test]

@@ -68,9 +68,9 @@ fn a_watcher_is_told_every_change_in_order() {
     assert_eq!(watcher.changes("demo"), expected);
 
     let events = watcher.events();
-    let opening = events.iter().find(|event| event["transition"]["service"] == "demo").expect("it was told");
-    assert_eq!(opening["transition"]["reason"]["code"], "consecutive_failures", "{opening}");
-    assert!(opening["at"].as_str().is_some_and(|at| at.ends_with('Z')), "{opening}");
+    let cluster_trip = events.iter().find(|event| event["transition"]["service"] == "demo").expect("it was told");
+    assert_eq!(cluster_trip["transition"]["reason"]["code"], "consecutive_failures", "{cluster_trip}");
+    assert!(cluster_trip["at"].as_str().is_some_and(|at| at.ends_with('Z')), "{cluster_trip}");
     let exceeded = events.iter().filter(|event| event["exceeded"]["service"] == "demo").count();
     assert_eq!(exceeded, 1, "a crossing is told once: {events:?}");
 }

@@ -12,7 +12,7 @@ impl Service {
     #[cold]
     pub(super) fn is_excused_pool_timeout(&self, now: MonoTime, call: &Call) -> bool {
         let waited = call.duration.unwrap_or_default().clamp(ANSWER_GAP_MIN, ANSWER_GAP_MAX);
-        self.breaker.guards.pool_timeouts
+        self.breaker.switches.pool_timeouts
             && call.kind.as_ref().is_some_and(Kind::is_pool_timeout)
             && self.answer_times.has_succeeded_within(now, waited + self.longest_usual_call())
     }
@@ -46,7 +46,7 @@ impl Services {
     #[cold]
     pub(super) fn is_premature_timeout(&self, now: MonoTime, called: &Service, call: &Call) -> bool {
         let success_gap = called.breaker.success_gap().max(ANSWER_GAP_MIN);
-        called.breaker.guards.impatience
+        called.breaker.switches.impatience
             && self.is_short_timeout(called, call)
             && (called.answer_times.has_succeeded_within(now, success_gap)
                 || called.answer_times.has_short_deadlines(now))
@@ -82,10 +82,10 @@ impl Path {
     #[cold]
     pub(super) fn abandoned_after(self, services: &Services, now: MonoTime, waited: Duration) -> Outcome {
         let (called, levels) = (services.at(self.slots()[0]), || self.slots().iter().map(|slot| services.at(*slot)));
-        let is_in_run = called.breaker.guards.abandoned_runs
+        let is_in_run = called.breaker.switches.abandoned_runs
             && called.answer_times.is_unusual(waited)
             && levels().any(|level| level.answer_times.abandonments.show_hang(now, waited));
-        let is_in_silence = called.breaker.guards.abandoned_silence
+        let is_in_silence = called.breaker.switches.abandoned_silence
             && called.answer_times.exceeds_usual(waited)
             && levels().any(|level| level.answer_times.silence.shows_hang(now.before(waited)));
         if levels().any(|level| level.answer_times.is_burst(now, waited)) {

@@ -60,7 +60,7 @@ impl Discount {
 
     /// For a call that `began` on a connection that has closed, and whose caller last `succeeded` then.
     pub fn of_exit(service: &Service, now: MonoTime, began: MonoTime, succeeded: Option<MonoTime>) -> Option<Self> {
-        (service.breaker.guards.exits && service.excuses_exit(now, began, succeeded)).then_some(Self::Exit)
+        (service.breaker.switches.exits && service.excuses_exit(now, began, succeeded)).then_some(Self::Exit)
     }
 
     /// For a failure after this wait.
@@ -71,7 +71,7 @@ impl Discount {
         waited: Option<Duration>,
     ) -> Option<Self> {
         let is_overtaken = if is_timeout { AnswerTimes::is_stale_timeout } else { AnswerTimes::is_error_burst };
-        (service.breaker.guards.overtaken
+        (service.breaker.switches.overtaken
             && is_closed_and_limited(service)
             && is_overtaken(&service.answer_times, now, waited?))
         .then_some(Self::Overtaken)
@@ -87,7 +87,9 @@ impl Discount {
     ) -> Option<Self> {
         let called = services.at(permit.service);
         let is_quick = now.since(permit.since) < called.answer_times.patience();
-        if called.breaker.guards.wrapped_rejections && is_quick && may_be_rejection(services, now, probe, permit, call)
+        if called.breaker.switches.wrapped_rejections
+            && is_quick
+            && may_be_rejection(services, now, probe, permit, call)
         {
             return Some(Self::WrappedRejection);
         }
@@ -106,7 +108,7 @@ impl Discount {
     ) -> Option<Self> {
         let has_failed = matches!(call.outcome, Outcome::Timeout | Outcome::Failure);
         let service = services.at(*path.slots().get(usize::from(call.is_balanced)).filter(|_| has_failed)?);
-        (service.breaker.guards.past_hangs
+        (service.breaker.switches.past_hangs
             && is_closed_and_limited(service)
             && service.backlogs.get(caller, false)?.is_of_past_hang(now, began))
         .then_some(Self::PastHang)
@@ -117,7 +119,7 @@ impl Discount {
     pub(crate) fn of_instance(service: &mut Service, now: MonoTime, call: &Call, calls: u32) -> Option<(Self, u32)> {
         let (expected, until) = service.instance_failures;
         let applies = now < until
-            && service.breaker.guards.instance_failures
+            && service.breaker.switches.instance_failures
             && matches!(service.state(), StateKind::Closed | StateKind::Ramping)
             && matches!(
                 service.breaker.policy().classify(call),
@@ -162,7 +164,7 @@ pub(crate) fn interpret<'c>(
         Outcome::Abandoned => {
             call.to_mut().outcome = Outcome::Timeout;
             let waited = *call.to_mut().duration.get_or_insert(out);
-            (called.breaker.guards.impatience && path.abandoned_after(services, now, waited) == Outcome::Cancelled)
+            (called.breaker.switches.impatience && path.abandoned_after(services, now, waited) == Outcome::Cancelled)
                 .then_some(Discount::Impatience)
         }
         Outcome::Timeout if called.is_excused_pool_timeout(now, reported) => Some(Discount::PoolTimeout),

@@ -65,7 +65,7 @@ impl Enforcement {
     pub(super) fn purpose(self, service: &Service, share: Rate, purpose: PermitPurpose) -> PermitPurpose {
         let is_enforced = match self.partial {
             Partial::Published => share == Rate::ALL,
-            Partial::Share | Partial::All => share > Rate::percent(0) && !service.never_refuses(),
+            Partial::Share | Partial::All => share > Rate::percent(0) && !service.never_rejects(),
         };
         if is_enforced { purpose } else { PermitPurpose::Tracking }
     }
@@ -75,8 +75,8 @@ impl Enforcement {
         if self == STATE && at(level).state() == StateKind::ForcedOpen {
             return Some(level);
         }
-        let is_lifted = (0..level).any(|below| at(below).never_refuses())
-            || self != STATE && at(level).never_refuses()
+        let is_lifted = (0..level).any(|below| at(below).never_rejects())
+            || self != STATE && at(level).never_rejects()
             || self.is_adaptive && !at(level).breaker.policy().adaptive_concurrency;
         (0..=level).rev().min_by_key(|level| at(*level).breaker.policy().enforce).filter(|_| !is_lifted)
     }

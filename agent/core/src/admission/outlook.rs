@@ -131,7 +131,7 @@ impl Services {
 impl Service {
     /// What this service lets through, if `enforce` of its refusals are enforced.
     fn level(&self, now: MonoTime, enforce: Rate) -> Level {
-        let (state, until) = (self.state(), self.breaker.state().refuses_until());
+        let (state, until) = (self.state(), self.breaker.state().open_until());
         let share = state::share_and_permit(self, now).0.rest().times(enforce).rest();
         let permit = LIMITS
             .iter()

@@ -31,7 +31,7 @@ impl Limit for Overdue {
         let source = if path.slots().iter().any(is_tripped) {
             CallSource { can_wait: false, rides_out: Duration::ZERO, ..source }
         } else {
-            CallSource { can_wait: source.can_wait && service.breaker.guards.pool_wait, ..source }
+            CallSource { can_wait: source.can_wait && service.breaker.switches.pool_wait, ..source }
         };
         let (reason, next) = service.backlogs.get(caller, level > 0)?.admits(now, source).err()?;
         let retry_after = next.map(|at| at.since(now).min(RETRY_MAX));

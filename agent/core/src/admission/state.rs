@@ -66,16 +66,16 @@ pub(crate) fn admits(
     let refused = |reason, until: Option<MonoTime>| {
         Err(Refusal { state: service.state(), reason, retry_after: until.map(|until| until.since(now)) })
     };
-    if let Some(opening) = service.opening() {
+    if let Some(cluster_trip) = service.cluster_trip() {
         if let Some(at) = service.breaker.retry_at(now) {
             return refused(Reason::RetryAfter, Some(at));
         }
         if !service.round.has_room(now) {
-            if cluster.waits_with_peers(now, service, opening) {
+            if cluster.waits_with_peers(now, service, cluster_trip) {
                 return refused(Reason::RetryAfter, None);
             }
-            if let Err(at) = cluster.probe_turn(now, service, opening) {
-                return refused(Reason::NotOurProbe { number: opening.number() }, at);
+            if let Err(at) = cluster.probe_turn(now, service, cluster_trip) {
+                return refused(Reason::NotOurProbe { number: cluster_trip.number() }, at);
             }
         }
     }
@@ -100,7 +100,7 @@ pub(super) fn share_and_permit(service: &Service, now: MonoTime) -> (Rate, Optio
         // Only the agent knows which users are exempt.
         _ if service.goes_on_for_some() => (Rate::ALL, Some(PermitPurpose::Limit)),
         StateKind::Closed | StateKind::Disabled | StateKind::MetricsOnly => (Rate::ALL, None),
-        StateKind::Open if service.breaker.state().refuses_until() > Some(now) => (Rate::percent(0), None),
+        StateKind::Open if service.breaker.state().open_until() > Some(now) => (Rate::percent(0), None),
         StateKind::ForcedOpen => (Rate::percent(0), None),
         StateKind::Open | StateKind::HalfOpen => (Rate::ALL, Some(PermitPurpose::Probe)),
         StateKind::Ramping => (service.breaker.ramp().map_or(Rate::ALL, Ramp::share), Some(PermitPurpose::Limit)),

@@ -18,7 +18,8 @@ impl Limit for Turn {
 
     #[inline]
     fn check(&self, _host: Host<'_>, request: &Request, level: usize, service: &Service) -> Option<Refusal> {
-        let waiters = service.waiters.as_ref().filter(|_| service.breaker.guards.turns && request.needs_slot(level))?;
+        let waiters =
+            service.waiters.as_ref().filter(|_| service.breaker.switches.turns && request.needs_slot(level))?;
         let most = service.breaker.policy().max_concurrent;
         delay(service, Reason::WaitingTurn)
             .filter(|_| most.is_some() || !request.continues(level, service))

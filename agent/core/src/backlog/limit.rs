@@ -286,7 +286,7 @@ impl Backlog {
         }
         let unanswered = count(self.unanswered());
         let is_usual =
-            around.guards.long_polls && !around.is_suspect() && self.long.measure(now, self.ages.begun, unanswered);
+            around.switches.long_polls && !around.is_suspect() && self.long.measure(now, self.ages.begun, unanswered);
         // Calls that stay stuck stop counting after a run of answers that their share cannot explain.
         let needed = (10 * CALL / u64::from(self.piling_share().ppm().max(1))).clamp(RUN_MIN, RUN_MAX);
         // A call that hangs is noticed only later, so the answers meanwhile prove nothing.
@@ -320,7 +320,7 @@ impl Backlog {
 
     fn piled_since(&self, around: &Circumstances) -> Option<MonoTime> {
         let (pile, after) =
-            (self.pile.filter(|_| around.guards.piles && self.children.is_none())?, self.long.overdue_after());
+            (self.pile.filter(|_| around.switches.piles && self.children.is_none())?, self.long.overdue_after());
         let budget = self.assumed_share();
         let budget = if self.past_hang.is_some() { (budget / 2).max(PILE_MIN) } else { budget };
         let budget = budget + self.long.unlikely_run(around.tolerated);

@@ -19,7 +19,7 @@ pub(super) struct PastHang {
 impl Backlog {
     /// Records that the calls that are overdue since `from` no longer count, if the service answers in time again.
     pub(super) fn remember_hang(&mut self, now: MonoTime, from: MonoTime, around: &Circumstances) {
-        if around.guards.relapse && self.answered_at == Some(self.answered_in_time_at) {
+        if around.switches.relapse && self.answered_at == Some(self.answered_in_time_at) {
             self.past_hang = Some(PastHang { from: self.start_of_hang(from), ended: now });
         }
     }

@@ -27,7 +27,7 @@ impl Breaker {
         match &self.state {
             State::Closed => self.sustained.deadline(&self.policy).into_iter().chain(self.degraded_until()).min(),
             State::HalfOpen { deadline, .. } => *deadline,
-            State::Open { .. } | State::ClusterOpening { .. } => None,
+            State::Open { .. } | State::ClusterTrip { .. } => None,
             State::Ramping(ramp) => self.sustained.deadline(&self.policy).into_iter().chain([ramp.next_look()]).min(),
             State::MetricsOnly { local_override, is_notified: false } => {
                 [local_override.until, self.sustained.deadline(&self.policy)].into_iter().flatten().min()
@@ -83,7 +83,7 @@ impl Breaker {
             },
             (State::Ramping(_), _) => self.steer(now, &[], rng),
             (State::Closed | State::MetricsOnly { .. }, _) => self.look_again(now, rng),
-            (State::Open { .. } | State::ClusterOpening { .. } | State::ForcedOpen(_) | State::Disabled(_), _) => None,
+            (State::Open { .. } | State::ClusterTrip { .. } | State::ForcedOpen(_) | State::Disabled(_), _) => None,
         }
     }
 
@@ -189,7 +189,7 @@ impl Breaker {
         let earliest = self.retry_at(now).unwrap_or(now);
         if let State::Open { until }
         | State::HalfOpen { pace: Pace::Paused(until), .. }
-        | State::ClusterOpening { open_until: Some(until) } = &mut self.state
+        | State::ClusterTrip { open_until: Some(until) } = &mut self.state
         {
             *until = (*until).min(earliest);
         }
@@ -265,11 +265,8 @@ impl Breaker {
         }
         self.empty();
         let elapsed = elapsed.min(open_duration);
-        let notice = self.enter(
-            now,
-            State::ClusterOpening { open_until: Some(now + (open_duration - elapsed)) },
-            reason.clone(),
-        );
+        let notice =
+            self.enter(now, State::ClusterTrip { open_until: Some(now + (open_duration - elapsed)) }, reason.clone());
         // It may have been Open already, by its own judgement.
         (self.since, self.reason) = (now.before(elapsed), Some(reason));
         notice
@@ -278,8 +275,8 @@ impl Breaker {
     /// Begins the shared HalfOpen of an opening, if its Open has expired.
     pub fn probe_together(&mut self, now: MonoTime) -> Option<Notice> {
         match self.state {
-            State::ClusterOpening { open_until: Some(until) } if now >= until => {
-                self.enter(now, State::ClusterOpening { open_until: None }, Reason::RecoveryTimeoutOver)
+            State::ClusterTrip { open_until: Some(until) } if now >= until => {
+                self.enter(now, State::ClusterTrip { open_until: None }, Reason::RecoveryTimeoutOver)
             }
             _ => None,
         }
@@ -396,7 +393,7 @@ impl Breaker {
         (self.since, self.spacing) = (now, ProbeSpacing::default());
         self.sustained.clear();
         self.reason = Some(reason.clone());
-        let retry_after = self.state.refuses_until().map(|until| until.since(now));
+        let retry_after = self.state.open_until().map(|until| until.since(now));
         Some(Notice::Changed(Transition { at: now, from, to, reason, retry_after }))
     }
 

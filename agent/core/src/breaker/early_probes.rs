@@ -60,12 +60,12 @@ impl EarlyProbes {
     /// Counts calls that were asked for during the wait. Returns when a probe may start, once one is earned.
     pub(super) fn ask(&mut self, calls: u32) -> Option<MonoTime> {
         self.asked = self.asked.saturating_add(calls);
-        (self.asked > REFUSALS).then_some(self.not_before)
+        (self.asked > REJECTIONS).then_some(self.not_before)
     }
 
     /// Whether the next probe is an early one.
     pub(super) fn applies(&self) -> bool {
-        self.is_timed || self.asked > REFUSALS
+        self.is_timed || self.asked > REJECTIONS
     }
 }
 
@@ -98,19 +98,20 @@ impl Breaker {
     /// The time since its latest failure, if a peer's success in that time would shorten its wait.
     pub fn awaits_peers_for(&self, now: MonoTime) -> Option<Duration> {
         let is_waiting = matches!(self.state, State::Open { until } | State::HalfOpen { pace: Pace::Paused(until), .. } if now < until);
-        Some(now.since(self.failed_at)).filter(|waited| is_waiting && self.guards.peer_probes && *waited >= PEER_PAUSE)
+        Some(now.since(self.failed_at))
+            .filter(|waited| is_waiting && self.switches.peer_probes && *waited >= PEER_PAUSE)
     }
 
     /// Records such a success. Returns whether it has shortened the wait.
     pub fn follow_peers(&mut self, now: MonoTime) -> bool {
-        let is_earned = now >= self.early.not_before && self.earn_probe(now, REFUSALS + 1);
+        let is_earned = now >= self.early.not_before && self.earn_probe(now, REJECTIONS + 1);
         self.early.follows_peers |= is_earned;
         is_earned
     }
 
     /// Records that a call has failed while others were in flight.
     pub fn note_parallel_failure(&mut self, now: MonoTime) {
-        self.early.parallel_at = self.guards.parallel_probes.then_some(now);
+        self.early.parallel_at = self.switches.parallel_probes.then_some(now);
     }
 
     /// Whether calls have kept coming since the trip, as when a caller starts during an outage.
@@ -145,8 +146,9 @@ impl Breaker {
     ///   long to find its successes.
     pub fn excuse(&mut self, now: MonoTime, call: &Call, sample: Sample) -> bool {
         let is_probe = match &self.state {
-            State::HalfOpen { pace: Pace::Early | Pace::Paused(_), .. }
-            | State::ClusterOpening { open_until: None } => true,
+            State::HalfOpen { pace: Pace::Early | Pace::Paused(_), .. } | State::ClusterTrip { open_until: None } => {
+                true
+            }
             State::Ramping(ramp) if ramp.follows_trip() && self.policy.tolerates_before_trip() => false,
             _ => return false,
         };
@@ -159,8 +161,8 @@ impl Breaker {
             self.early.answered_at.get_or_insert(now);
         }
         let is_back = self.early.answered_at.is_some_and(|at| at >= self.since && now.since(at) < SILENCE);
-        let is_partial = self.guards.partial_probes && is_probe && is_back && self.may_work_in_part();
-        let is_flushed = self.guards.dead_connections
+        let is_partial = self.switches.partial_probes && is_probe && is_back && self.may_work_in_part();
+        let is_flushed = self.switches.dead_connections
             && call.may_have_lost_connection()
             && self.traffic.is_steady()
             && self.early.flushed < FLUSHED_MAX;
@@ -171,7 +173,7 @@ impl Breaker {
 }
 
 /// Rejected calls that earn a probe. A script that checks the rejection after a trip still sees it.
-pub const REFUSALS: u32 = 10;
+pub const REJECTIONS: u32 = 10;
 
 /// More than [`REFUSALS`], so that the timer adds few probes that hang. It serves callers that sleep.
 const CALLS_PER_SLOW_PROBE: u32 = 15;

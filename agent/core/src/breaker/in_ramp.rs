@@ -220,7 +220,7 @@ impl Breaker {
         if ramp.has_just_begun() && is_error {
             self.note_failure_without_load(now);
         }
-        self.guards.unrelated_errors
+        self.switches.unrelated_errors
             && (is_unlimited || self.fails_without_load(now) || is_error && self.traffic.is_in_burst(now))
     }
 
@@ -242,7 +242,7 @@ impl Breaker {
         let away = self.tripped_at.map_or(Duration::ZERO, |since| now.since(since));
         // A cold service is usually slower than before, even without load. If not, the first stage shows it.
         let median = self.before.misses.latency.median;
-        let is_warm = self.guards.warm_start
+        let is_warm = self.switches.warm_start
             && !ramp_inputs.baseline.is_zero()
             && (median / 4..=median).contains(&ramp_inputs.baseline);
         let cooled_for = if is_warm && !ramp_inputs.are_probes_mixed && !ramp_inputs.is_shared {
@@ -252,7 +252,7 @@ impl Breaker {
         };
         // A late host need not test again what the service already handles.
         let proven =
-            Rate::of(ramp_inputs.allowed, ramp_inputs.demand).filter(|_| self.guards.warm_start && steps.is_none());
+            Rate::of(ramp_inputs.allowed, ramp_inputs.demand).filter(|_| self.switches.warm_start && steps.is_none());
         let first = RampStart::first_share(cooled_for, ramp_inputs.demand, steps.as_deref());
         let share = share.unwrap_or(first.max(proven.unwrap_or_default()));
         let share = self.quota_share.map_or(share, |most| most.min(share));
@@ -292,7 +292,7 @@ impl Breaker {
             harmless: RampStart::harmless_share(demand),
             dwell,
             credit,
-            guards: self.guards,
+            switches: self.switches,
         }
     }
 }

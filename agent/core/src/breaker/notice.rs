@@ -32,7 +32,7 @@ pub enum Notice {
 
 impl Notice {
     /// The transition, if the breaker opens by it.
-    pub fn opening(&self) -> Option<&Transition> {
+    pub fn trip(&self) -> Option<&Transition> {
         match self {
             Self::Changed(change) if change.to == StateKind::Open => Some(change),
             _ => None,
@@ -45,7 +45,7 @@ impl Notice {
 pub enum ClusterNotice {
     /// The service entered an opening, possibly from another. `on_hearsay` means that none of the host's own calls had
     /// failed.
-    Entered { number: u64, from: Option<u64>, how: WayIn, on_hearsay: bool, judged: Judgement },
+    Entered { number: u64, from: Option<u64>, how: WayIn, on_peer_reports: bool, judged: Judgement },
     /// Its time in Open is over: claimed probes may go.
     HalfOpen { number: u64 },
     /// A probe was claimed and granted on this host.

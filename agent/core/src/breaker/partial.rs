@@ -72,7 +72,7 @@ impl Breaker {
     fn may_be_outdated(&self, reason: &Reason) -> bool {
         let is_useful =
             matches!(*reason, Reason::Rate { part, total, .. } if !USELESS_IF_SLOW.is_reached_by(part, total));
-        self.guards.overtaken && is_useful && self.failures.timeout() >= Some(STALE)
+        self.switches.overtaken && is_useful && self.failures.timeout() >= Some(STALE)
     }
 
     /// Why a trip that was withheld is now due, if one was.

@@ -53,7 +53,7 @@ impl Breaker {
             State::HalfOpen { pace: Pace::Paused(until), .. } => {
                 self.early.applies() && !(self.spacing.is_hinted && now.since(until) < PUNCTUAL)
             }
-            State::ClusterOpening { open_until: None } => true,
+            State::ClusterTrip { open_until: None } => true,
             _ => false,
         };
         // A failure in a short outage says nothing about a much later call.
@@ -62,7 +62,7 @@ impl Breaker {
                 && (now.since(at) < SHORT_OUTAGE || at.since(self.tripped_at()) >= SHORT_OUTAGE)
         };
         is_early
-            && self.guards.probe_spacing
+            && self.switches.probe_spacing
             && self.spacing.owed > 0
             && self.spacing.failed_at.is_some_and(is_current)
             && now.since(self.tripped_at()) >= SHORT_OUTAGE

@@ -45,8 +45,8 @@ impl Breaker {
     pub fn rejects_until(&self, now: MonoTime) -> Option<MonoTime> {
         match self.state {
             State::HalfOpen { pace: Pace::Paused(until), .. } => Some(until).filter(|until| *until > now),
-            State::ClusterOpening { open_until } => open_until.max(self.retry_at(now)),
-            _ => self.state.refuses_until(),
+            State::ClusterTrip { open_until } => open_until.max(self.retry_at(now)),
+            _ => self.state.open_until(),
         }
     }
 

@@ -17,7 +17,7 @@ impl Breaker {
             StateKind::HalfOpen => self.retry_at(now).is_none(),
             state => state == StateKind::Ramping,
         };
-        is_recovering && self.guards.requests && succeeded_at > self.failed_at
+        is_recovering && self.switches.requests && succeeded_at > self.failed_at
     }
 
     /// Counts the acquire of such a request.

@@ -23,7 +23,7 @@ pub struct Snapshot {
     pub state: SnapshotState,
     pub reason: Option<Arc<str>>,
     /// Consecutive openings that its backoff counts.
-    pub openings: u32,
+    pub trips: u32,
     pub row: u64,
     /// The sums of its window; empty for a parent.
     pub window: Counts,
@@ -70,7 +70,7 @@ impl Snapshot {
 }
 
 impl Breaker {
-    pub fn openings(&self) -> u32 {
+    pub fn trips(&self) -> u32 {
         self.backoff.steps
     }
 
@@ -99,7 +99,7 @@ impl Breaker {
         self.reason = kept.reason.clone().map(Reason::Before);
         let rejects = matches!(self.state, State::Open { .. } | State::ForcedOpen(_));
         self.cause = self.reason.clone().filter(|_| rejects).map(Box::new);
-        self.backoff.restore(now, kept.openings, kept.state == SnapshotState::Closed);
+        self.backoff.restore(now, kept.trips, kept.state == SnapshotState::Closed);
         if kept.state == SnapshotState::Closed {
             kept.window.samples().for_each(|sample| self.window.record(now, sample));
             (self.streak.failures, self.streak.latest) = (kept.row, now);

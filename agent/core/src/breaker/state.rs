@@ -33,7 +33,7 @@ pub enum State {
         pace: Pace,
     },
     /// Calls are refused and then probed by all hosts together, in an opening that has a budget of probes.
-    ClusterOpening {
+    ClusterTrip {
         /// When probing may begin (inclusive); `None` once it has.
         open_until: Option<MonoTime>,
     },
@@ -121,8 +121,8 @@ impl State {
     pub fn kind(&self) -> StateKind {
         match self {
             Self::Closed => StateKind::Closed,
-            Self::Open { .. } | Self::ClusterOpening { open_until: Some(_) } => StateKind::Open,
-            Self::HalfOpen { .. } | Self::ClusterOpening { open_until: None } => StateKind::HalfOpen,
+            Self::Open { .. } | Self::ClusterTrip { open_until: Some(_) } => StateKind::Open,
+            Self::HalfOpen { .. } | Self::ClusterTrip { open_until: None } => StateKind::HalfOpen,
             Self::Ramping(_) => StateKind::Ramping,
             Self::ForcedOpen(_) => StateKind::ForcedOpen,
             Self::Disabled(_) => StateKind::Disabled,
@@ -135,19 +135,17 @@ impl State {
             Self::ForcedOpen(local_override)
             | Self::Disabled(local_override)
             | Self::MetricsOnly { local_override, .. } => Some(local_override),
-            Self::Closed
-            | Self::Open { .. }
-            | Self::HalfOpen { .. }
-            | Self::ClusterOpening { .. }
-            | Self::Ramping(_) => None,
+            Self::Closed | Self::Open { .. } | Self::HalfOpen { .. } | Self::ClusterTrip { .. } | Self::Ramping(_) => {
+                None
+            }
         }
     }
 
     /// When refused calls may be tried again, if known.
-    pub fn refuses_until(&self) -> Option<MonoTime> {
+    pub fn open_until(&self) -> Option<MonoTime> {
         match self {
             Self::Open { until } => Some(*until),
-            Self::ClusterOpening { open_until } => *open_until,
+            Self::ClusterTrip { open_until } => *open_until,
             Self::ForcedOpen(local_override) => local_override.until,
             Self::Closed | Self::HalfOpen { .. } | Self::Ramping(_) => None,
             Self::Disabled(_) | Self::MetricsOnly { .. } => None,

@@ -44,7 +44,7 @@ impl Breaker {
         let is_abrupt = answered_at.since(asked_at) <= self.usual_speed();
         let is_relapse = cleared_at.is_some_and(|at| answered_at.since(at) < RELAPSE_WITHIN);
         let is_silent = now.since(answered_at) > self.usual_speed();
-        let is_possible = self.guards.thaw && !self.before.misses.latency.p90.is_zero();
+        let is_possible = self.switches.thaw && !self.before.misses.latency.p90.is_zero();
         self.thaw.phase =
             if is_possible && is_abrupt && is_silent && !is_relapse { Phase::Silent } else { Phase::NoFreeze };
     }

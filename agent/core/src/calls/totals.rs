@@ -11,7 +11,7 @@ pub struct Totals {
     pub granted: u64,
     pub rejected: u64,
     /// Calls let through that a fully enforced policy would have refused.
-    pub would_refuse: u64,
+    pub would_reject: u64,
     pub dropped: u64,
     /// Calls reported without a permit.
     pub unasked: u64,

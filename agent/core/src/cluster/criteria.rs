@@ -16,7 +16,7 @@ pub(super) fn of(now: MonoTime, settings: &ClusterSettings, policy: &Policy, bre
         trips_by_rate: policy.conditions.error_rate.is_some(),
         minimum: policy.minimum_throughput,
         shortest_span: settings.shortest_span,
-        guards: settings.guards,
+        switches: settings.switches,
         is_corroborated: false,
     };
     // A long window is written to ignore short bursts of failures, which a short span would trip on.

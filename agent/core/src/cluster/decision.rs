@@ -13,7 +13,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use super::peers::{CallingPeer, Cutoff, OpeningNumbers};
+use super::peers::{CallingPeer, Cutoff, TripNumbers};
 use super::quorum::{Criteria, QUORUM_MIN, Witness, judge, quorum};
 use super::{Authority, Cluster, criteria, tolerance};
 use crate::breaker::notice::WayIn;
@@ -25,7 +25,7 @@ use crate::name::ServiceName;
 use crate::policy::{Policy, Rate};
 use crate::reason::Reason;
 use crate::services::SlotId;
-use crate::services::opening::{Opening, OpeningEntry};
+use crate::services::cluster_trip::{ClusterTrip, TripEntry};
 use crate::services::{Service, Services};
 use crate::time::MonoTime;
 
@@ -36,7 +36,7 @@ pub(super) struct EligibleCallers<'a> {
     /// This host's own evidence.
     own: Witness<'a>,
     /// The opening it is in.
-    opening: Option<&'a Opening>,
+    cluster_trip: Option<&'a ClusterTrip>,
     /// Whether its own calls count.
     is_fit: bool,
     /// Whether its policy lets failures be tolerated, and whether its own are.
@@ -44,10 +44,10 @@ pub(super) struct EligibleCallers<'a> {
     is_tolerating: bool,
     criteria: Criteria,
     authority: Authority,
-    opening_wait: Duration,
+    cluster_recovery_timeout: Duration,
     /// The other pools in which the service has tripped, if it is global.
     tripped_pools: u32,
-    numbers: OpeningNumbers,
+    numbers: TripNumbers,
     cutoff: Cutoff,
     /// The openings that have a caller in them, this host included.
     occupied: BTreeSet<u64>,
@@ -57,7 +57,7 @@ pub(super) struct EligibleCallers<'a> {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ClusterDecision {
     /// An opening is entered.
-    Enter(OpeningEntry),
+    Enter(TripEntry),
     /// The local breaker trips early because of peer reports.
     Trip(Reason),
     /// Most of the others ramp, and this host has only begun to call.
@@ -80,24 +80,30 @@ impl<'a> EligibleCallers<'a> {
         let service = services.view(name.as_str());
         let numbers = cluster.peers.of(name).map(|known| known.numbers).unwrap_or_default();
         let callers: Vec<_> = cluster.fit_callers(now, name).collect();
-        let opening = service.and_then(Service::opening);
+        let cluster_trip = service.and_then(Service::cluster_trip);
         let own = Witness {
             spans: service.map(|service| services.seen(now, service)).unwrap_or_default(),
             age: Duration::ZERO,
             zone: cluster.settings.zone.as_deref(),
             rate: service.map_or(0, |service| service.evidence.spans.rate(now)),
-            standing: service.is_some_and(|service| service.evidence.is_standing(&service.breaker)),
-            in_opening: opening.is_some(),
+            tripped: service.is_some_and(|service| service.evidence.is_tripped(&service.breaker)),
+            in_cluster_trip: cluster_trip.is_some(),
             myself: true,
         };
         let is_overridden = service.is_some_and(|service| service.state().is_overridden());
         let is_fit = !is_overridden && !cluster.is_outlier();
-        let ours = opening.filter(|_| is_fit).map(Opening::number);
-        let occupied = callers.iter().filter_map(|caller| caller.stay()).map(|stay| stay.number).chain(ours).collect();
+        let ours = cluster_trip.filter(|_| is_fit).map(ClusterTrip::number);
+        let occupied = callers
+            .iter()
+            .filter_map(|caller| caller.participation())
+            .map(|participation| participation.number)
+            .chain(ours)
+            .collect();
         let (default, breaker) = (Policy::default(), service.map(|service| &service.breaker));
         let (settings, policy) = (&cluster.settings, breaker.map_or(&default, |breaker| breaker.policy()));
         let (criteria, cutoff) = (criteria::of(now, settings, policy, breaker), numbers.cutoff(now));
-        let (authority, opening_wait) = (settings.authority_over(policy), settings.opening_wait(policy));
+        let (authority, cluster_recovery_timeout) =
+            (settings.authority_over(policy), settings.recovery_timeout_of(policy));
         // A ramp has failures by design, and other pools may just be slower to recover.
         let is_settled = |service: &&Service| service.breaker.ramp().is_none();
         let tripped_pools = service.filter(is_settled).map_or(0, |of| cluster.outage_elsewhere(now, of).tripped_pools);
@@ -105,13 +111,13 @@ impl<'a> EligibleCallers<'a> {
             cluster,
             callers,
             own,
-            opening,
+            cluster_trip,
             is_fit,
             may_tolerate: policy.tolerates_before_trip(),
             is_tolerating: breaker.is_some_and(|breaker| breaker.tolerates_failures(now)),
             criteria,
             authority,
-            opening_wait,
+            cluster_recovery_timeout,
             tripped_pools,
             numbers,
             cutoff,
@@ -124,7 +130,7 @@ impl<'a> EligibleCallers<'a> {
     pub(super) fn apply_sustained(&mut self, now: MonoTime, service: &Service) -> Option<MonoTime> {
         let sustained = service.breaker.policy().conditions.sustained?;
         let is_corroborated = || self.tripped_pools > 0 && self.judged_by(&self.criteria.corroborated()).trips;
-        let holds = self.opening.is_none() && self.may_trip() && (self.judged().trips || is_corroborated());
+        let holds = self.cluster_trip.is_none() && self.may_trip() && (self.judged().trips || is_corroborated());
         let since = holds.then(|| service.evidence.tripping_since.unwrap_or(now));
         self.criteria.trips_by_rate &= since.is_some_and(|since| now.since(since) >= sustained);
         since
@@ -136,7 +142,7 @@ impl<'a> EligibleCallers<'a> {
         if advisory || service.breaker.state().local_override().is_some() {
             return None;
         }
-        if service.opening().is_some() {
+        if service.cluster_trip().is_some() {
             return Some(ClusterDecision::Enter(self.entering(self.to_adopt()?, WayIn::Adopted, self.judged())));
         }
         let may_follow =
@@ -157,7 +163,7 @@ impl<'a> EligibleCallers<'a> {
     fn has_recovered_alone(&self, service: &Service) -> bool {
         let has_succeeded = service.evidence.left_after_success || self.own.spans[SPANS - 1].calls > 0;
         let is_recent = self.cutoff.closed_ago < span(SPANS - 1);
-        if !(self.criteria.guards.own_probes && is_recent) || self.fails_here() {
+        if !(self.criteria.switches.own_probes && is_recent) || self.fails_here() {
             return false;
         }
         let since_close = self.callers.iter().map(|caller| caller.spans(self.cutoff).0[SPANS - 1]);
@@ -229,7 +235,12 @@ impl<'a> EligibleCallers<'a> {
 
     fn trip_after_other_regions(&self, own: Span) -> ClusterDecision {
         let (failed, calls) = (own.failed.into(), own.calls.into());
-        ClusterDecision::Trip(Reason::FleetHastened { failed, calls, pools: self.tripped_pools, is_opening: false })
+        ClusterDecision::Trip(Reason::FleetHastened {
+            failed,
+            calls,
+            pools: self.tripped_pools,
+            is_cluster_trip: false,
+        })
     }
 
     /// An opening needs two callers and an authoritative cluster. Otherwise a host with failures trips its own breaker.
@@ -237,7 +248,7 @@ impl<'a> EligibleCallers<'a> {
         let pools = self.tripped_pools;
         if self.authority == Authority::Authoritative && judged.callers as usize >= QUORUM_MIN {
             let (number, how) = self.to_enter();
-            return Some(ClusterDecision::Enter(OpeningEntry {
+            return Some(ClusterDecision::Enter(TripEntry {
                 tripped_pools: pools,
                 ..self.entering(number, how, judged)
             }));
@@ -265,17 +276,17 @@ impl<'a> EligibleCallers<'a> {
     fn may_trip(&self) -> bool {
         let own = self.is_fit && self.fails_here();
         let failing = self.callers.iter().filter(|caller| caller.fails(self.cutoff));
-        let needed = if self.criteria.guards.quorum && self.tripped_pools == 0 { QUORUM_MIN } else { 1 };
+        let needed = if self.criteria.switches.quorum && self.tripped_pools == 0 { QUORUM_MIN } else { 1 };
         failing.take(needed).count() + usize::from(own) >= needed
     }
 
     fn fails_here(&self) -> bool {
-        self.own.standing || self.own.spans[SPANS - 1].failed > 0
+        self.own.tripped || self.own.spans[SPANS - 1].failed > 0
     }
 
     /// Whether time alone may lead to another decision.
     pub(super) fn may_change(&self) -> bool {
-        self.enterable().next().is_some() || self.opening.is_none() && self.may_trip()
+        self.enterable().next().is_some() || self.cluster_trip.is_none() && self.may_trip()
     }
 
     /// Judges the pooled evidence of all callers.
@@ -342,14 +353,15 @@ impl<'a> EligibleCallers<'a> {
     /// closed by hand, or is one of two callers and fails. Otherwise a cluster of two could never adopt.
     fn to_adopt(&self) -> Option<u64> {
         let is_enough = |number: &u64| {
-            let (there, all) = self.count(|caller| caller.stay().is_some_and(|stay| stay.number == *number));
+            let (there, all) = self
+                .count(|caller| caller.participation().is_some_and(|participation| participation.number == *number));
             let fails = self.fails_since(*number);
-            let has_entered = self.opening.is_some() || *number <= self.numbers.left;
+            let has_entered = self.cluster_trip.is_some() || *number <= self.numbers.left;
             let is_with = self.is_fit && (has_entered || fails && all == QUORUM_MIN);
             let is_plausible = self.tripped_pools > 0 || fails;
             there + usize::from(is_with) >= if is_plausible { QUORUM_MIN } else { quorum(all) }
         };
-        self.enterable().rev().filter(|_| self.criteria.guards.adoption).find(is_enough)
+        self.enterable().rev().filter(|_| self.criteria.switches.adoption).find(is_enough)
     }
 
     /// Returns how many callers in the judged scope match `is_such`, and the size of that scope.
@@ -381,14 +393,15 @@ impl<'a> EligibleCallers<'a> {
         self.enterable().next_back().map_or_else(started, |number| (number, WayIn::Joined))
     }
 
-    fn entering(&self, number: u64, how: WayIn, judged: Judgement) -> OpeningEntry {
-        let own_failed = self.own_calls(judged.span).failed > 0 || self.own.standing;
-        let before = self.opening.map(|opening| opening.entering.on_hearsay);
-        let on_hearsay = before.unwrap_or(!own_failed);
+    fn entering(&self, number: u64, how: WayIn, judged: Judgement) -> TripEntry {
+        let own_failed = self.own_calls(judged.span).failed > 0 || self.own.tripped;
+        let before = self.cluster_trip.map(|cluster_trip| cluster_trip.entering.on_peer_reports);
+        let on_peer_reports = before.unwrap_or(!own_failed);
         let in_scope = self.callers.iter().filter(|caller| judged.scope == Scope::All || self.is_near(caller));
-        let inside = in_scope.filter(|caller| caller.stay().is_some_and(|stay| stay.number == number));
+        let inside = in_scope
+            .filter(|caller| caller.participation().is_some_and(|participation| participation.number == number));
         let hosts = u32::try_from(inside.count()).unwrap_or(u32::MAX);
-        OpeningEntry { number, how, hosts, judged, on_hearsay, been: self.been(number), tripped_pools: 0 }
+        TripEntry { number, how, hosts, judged, on_peer_reports, been: self.been(number), tripped_pools: 0 }
     }
 
     /// The own calls of a span.
@@ -398,28 +411,28 @@ impl<'a> EligibleCallers<'a> {
 
     /// Returns how long ago the first peer entered an opening.
     fn been(&self, number: u64) -> Duration {
-        let stays = self.callers.iter().filter_map(|caller| Some((caller.stay()?, caller.latest?.1)));
-        let there = stays.filter(|(stay, _)| stay.number == number);
-        let been = there.map(|(stay, age)| {
-            let open = if stay.phase == Phase::Open { Duration::ZERO } else { self.opening_wait };
-            stay.age.saturating_add(age).saturating_add(open)
+        let participations = self.callers.iter().filter_map(|caller| Some((caller.participation()?, caller.latest?.1)));
+        let there = participations.filter(|(participation, _)| participation.number == number);
+        let been = there.map(|(participation, age)| {
+            let open = if participation.phase == Phase::Open { Duration::ZERO } else { self.cluster_recovery_timeout };
+            participation.age.saturating_add(age).saturating_add(open)
         });
         been.max().unwrap_or_default()
     }
 
     /// Returns the occupied openings that are newer than this host's and not over, in ascending order.
     fn enterable(&self) -> impl DoubleEndedIterator<Item = u64> + '_ {
-        let own = self.opening.map(Opening::number);
-        let is_over = |number: u64| self.criteria.guards.reentry && self.is_over(number);
+        let own = self.cluster_trip.map(ClusterTrip::number);
+        let is_over = |number: u64| self.criteria.switches.reentry && self.is_over(number);
         self.occupied.iter().copied().filter(move |number| Some(*number) > own && !is_over(*number))
     }
 
     /// Whether an opening is over for this host.
     fn is_over(&self, number: u64) -> bool {
-        let OpeningNumbers { left, closed, left_unprobed, .. } = self.numbers;
+        let TripNumbers { left, closed, left_unprobed, .. } = self.numbers;
         // Once one host has closed it the others soon will, though they have not said so yet. A host that is in an
         // opening itself may still join them.
-        let others_close = self.opening.is_none() && number <= closed;
+        let others_close = self.cluster_trip.is_none() && number <= closed;
         // This host left it without probes, and its own calls have failed since.
         let goes_on = left_unprobed == Some(number) && self.own.spans[SPANS - 1].failed > 0;
         others_close || number <= left && !goes_on
@@ -437,8 +450,8 @@ impl<'a> EligibleCallers<'a> {
             age,
             zone: caller.status.zone.as_deref(),
             rate: caller.rate,
-            standing: caller.is_standing(self.cutoff),
-            in_opening: caller.stay().is_some(),
+            tripped: caller.is_tripped(self.cutoff),
+            in_cluster_trip: caller.participation().is_some(),
             myself: false,
         }
     }

@@ -59,7 +59,7 @@ impl Cluster {
             return false;
         }
         service.evidence.polled = Some(now);
-        self.peer_digests(now, &service.name).any(|(digest, _)| digest.flags.standing && digest.stay.is_none())
+        self.peer_digests(now, &service.name).any(|(digest, _)| digest.flags.tripped && digest.participation.is_none())
     }
 
     /// The alert about a service, unless there is nothing to report.
@@ -68,7 +68,7 @@ impl Cluster {
         let service = services.at(slot);
         let mut digest = self.digest(now, service, services.seen(now, service))?;
         digest.sequence = self.next_sequence();
-        (self.settings.guards.alerts && !self.settings.is_alone).then_some(Alert { urgency, digest })
+        (self.settings.switches.alerts && !self.settings.is_alone).then_some(Alert { urgency, digest })
     }
 
     /// This host's status. Its rates are those of the last [`Cluster::digests`].
@@ -90,7 +90,7 @@ impl Cluster {
             StateKind::MetricsOnly | StateKind::Closed => StateKind::Closed,
             state @ (StateKind::Open | StateKind::HalfOpen | StateKind::Ramping) => state,
         };
-        let (total, failed) = if service.opening().is_some() {
+        let (total, failed) = if service.cluster_trip().is_some() {
             let Span { calls, failed } = service.evidence.unjudged(now);
             (calls.into(), failed.into())
         } else {
@@ -98,13 +98,14 @@ impl Cluster {
             (counts.total, counts.failed - counts.host_faults)
         };
         let since = service.breaker.since();
-        let stay = service.reported_opening().map(|opening| opening.published(now, &service.breaker));
+        let participation =
+            service.reported_cluster_trip().map(|cluster_trip| cluster_trip.published(now, &service.breaker));
         // Peers learn of failed health checks from the pings, and no local call backs this state.
         let by_checks = state == StateKind::Open && matches!(service.breaker.reason(), Some(Reason::ChecksFail { .. }));
         let overdue = service.may_limit() && service.is_wanted(now) && service.backlogs.are_overdue(now);
         let is_delayed = state == StateKind::Closed && now < service.backlogs.own_delay_until;
         let is_quiet = (state == StateKind::Closed || by_checks) && !overdue && !is_delayed;
-        if is_quiet && failed == 0 && spans[SPANS - 1].failed == 0 && stay.is_none() {
+        if is_quiet && failed == 0 && spans[SPANS - 1].failed == 0 && participation.is_none() {
             return None;
         }
         let tolerating = spans[SPANS - 1].failed > 0 && service.breaker.tolerates_failures(now);
@@ -113,7 +114,7 @@ impl Cluster {
             total,
             failed,
             flags: Flags {
-                standing: service.evidence.is_standing(&service.breaker),
+                tripped: service.evidence.is_tripped(&service.breaker),
                 outlier: self.health.is_outlier(),
                 isolated: self.is_isolated,
                 advisory: self.settings.authority_over(service.breaker.policy()) == Authority::Advisory,
@@ -125,7 +126,7 @@ impl Cluster {
                 overloaded: is_delayed || service.breaker.ramp().is_some_and(|ramp| ramp.is_overloaded()),
             },
             spans,
-            stay,
+            participation,
             demand: if state == StateKind::Closed { 0 } else { coarse(service.breaker.demand.rate(now)) },
             ramp: service.breaker.ramp().map(|ramp| {
                 Box::new(RampStatus { share: ramp.share(), seen: ramp.seen(now), baseline: ramp.shared_baseline() })

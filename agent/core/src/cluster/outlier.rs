@@ -69,7 +69,7 @@ impl Cluster {
         let failing = callers().filter(|caller| {
             let (spans, age) = caller.spans(Cutoff::NONE);
             let seen = aged(&spans, age)[SEEN_IN];
-            caller.is_standing(Cutoff::NONE) || caller.stay().is_some() || too_many(service, seen)
+            caller.is_tripped(Cutoff::NONE) || caller.participation().is_some() || too_many(service, seen)
         });
         let (failing, all) = (failing.count(), callers().count());
         all > 0 && failing * 4 <= all
@@ -107,8 +107,8 @@ impl Symptoms {
 fn fails(now: MonoTime, service: &Service) -> bool {
     let part = &service.evidence;
     let seen = || part.spans.counted(now)[SEEN_IN];
-    let is_failing = || part.standing || seen().failed >= FAILURES_MIN && too_many(service, seen());
-    service.opening().is_none() && is_failing()
+    let is_failing = || part.tripped || seen().failed >= FAILURES_MIN && too_many(service, seen());
+    service.cluster_trip().is_none() && is_failing()
 }
 
 pub(super) fn too_many(service: &Service, seen: Span) -> bool {

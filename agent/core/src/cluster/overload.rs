@@ -56,7 +56,7 @@ impl Cluster {
             since: service.backlogs.peers.map_or(now, |peers| peers.since),
             is_binding: authority == Authority::Authoritative,
         };
-        (votes.hosts, (self.settings.guards.overdue_peers && votes.are_quorum()).then_some(peers))
+        (votes.hosts, (self.settings.switches.overdue_peers && votes.are_quorum()).then_some(peers))
     }
 
     /// The successes a second of this host and of the peers that report failures, over the last four seconds.
@@ -80,7 +80,7 @@ impl Cluster {
             matches!(service.breaker.reason(), Some(Reason::RampOver | Reason::Degraded { .. } | Reason::Operator(_)))
                 && now.since(service.breaker.since()) < REJOIN_AFTER;
         let votes = self.votes(now, service, |digest, _| digest.flags.overloaded);
-        if authority == Authority::Advisory || votes.hosts == 0 || !self.settings.guards.shared_overload {
+        if authority == Authority::Advisory || votes.hosts == 0 || !self.settings.switches.shared_overload {
             return None;
         }
         // A host that slows down alone cannot empty a queue, and would take it for the service's latency.

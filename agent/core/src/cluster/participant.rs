@@ -22,7 +22,7 @@ use crate::policy::{AfterMaxWait, HalfOpen};
 use crate::reason::Reason;
 use crate::recovery::probe_order::ProbeOrder;
 use crate::services::Service;
-use crate::services::opening::{Opening, OpeningEntry};
+use crate::services::cluster_trip::{ClusterTrip, TripEntry};
 use crate::services::own_probes::is_good_probe;
 use crate::time::MonoTime;
 
@@ -64,46 +64,52 @@ impl Participant<'_> {
         }
     }
 
-    fn enter(&mut self, entering: OpeningEntry) {
+    fn enter(&mut self, entering: TripEntry) {
         let (now, cluster) = (self.now, &mut self.cluster);
         let (name, number) = (self.service.name.clone(), entering.number);
-        let mut opening = Opening::enter(now, entering, ProbeOrder::of(cluster.settings.seed, &name, number));
+        let mut cluster_trip = ClusterTrip::enter(now, entering, ProbeOrder::of(cluster.settings.seed, &name, number));
         for reported in cluster.peers.of(&name).into_iter().flat_map(|known| known.peer_reports()) {
-            if let Some(stay) = reported.peer_report.digest.stay.as_ref().filter(|stay| stay.number == number) {
-                opening.probes.learn(now, &stay.probes);
+            if let Some(participation) = reported
+                .peer_report
+                .digest
+                .participation
+                .as_ref()
+                .filter(|participation| participation.number == number)
+            {
+                cluster_trip.probes.learn(now, &participation.probes);
             }
         }
         let numbers = cluster.peers.numbers_mut(&name);
         numbers.receive(number);
         if numbers.cutoff(now).closed_ago > RELATED_WITHIN {
-            self.service.evidence.openings_without_failure = 0;
+            self.service.evidence.trips_without_failure = 0;
         }
-        let before = self.service.opening().map(Opening::number);
+        let before = self.service.cluster_trip().map(ClusterTrip::number);
         before.into_iter().for_each(|left| numbers.leave(left));
         self.service.users.closed(now);
-        self.service.evidence.opening = Some(Box::new(opening));
-        let wait = cluster.settings.opening_wait(self.service.breaker.policy());
+        self.service.evidence.cluster_trip = Some(Box::new(cluster_trip));
+        let wait = cluster.settings.recovery_timeout_of(self.service.breaker.policy());
         let notice = self.service.breaker.join(now, entering.reason(), entering.been, wait);
-        let OpeningEntry { how, on_hearsay, judged, .. } = entering;
-        let entered = ClusterNotice::Entered { number, from: before, how, on_hearsay, judged };
+        let TripEntry { how, on_peer_reports, judged, .. } = entering;
+        let entered = ClusterNotice::Entered { number, from: before, how, on_peer_reports, judged };
         self.changes.push(SideEffect::Step(entered));
         self.changes.push(SideEffect::Shared(notice));
         if how != WayIn::Adopted {
-            self.changes.push(SideEffect::Alert(Urgency::Opening));
+            self.changes.push(SideEffect::Alert(Urgency::Trip));
         }
     }
 
     /// Leaves the opening a service is in, because it is back.
     fn leave(&mut self, reason: Reason) {
-        let Some(opening) = self.service.opening_mut() else { return };
-        let (number, fastest) = (opening.number(), opening.probes.fastest());
-        let are_probes_mixed = opening.probes.history().is_mixed();
-        opening.close(self.now);
-        let has_succeeded = opening.own.successes > 0;
+        let Some(cluster_trip) = self.service.cluster_trip_mut() else { return };
+        let (number, fastest) = (cluster_trip.number(), cluster_trip.probes.fastest());
+        let are_probes_mixed = cluster_trip.probes.history().is_mixed();
+        cluster_trip.close(self.now);
+        let has_succeeded = cluster_trip.own.successes > 0;
         let (is_wanted, evidence) = (self.service.is_wanted(self.now), &mut self.service.evidence);
         let calls = evidence.spans.counted(self.now)[SPANS - 1] + evidence.unjudged(self.now);
-        evidence.openings_without_failure =
-            if calls.failed > 0 { 0 } else { evidence.openings_without_failure.saturating_add(is_wanted.into()) };
+        evidence.trips_without_failure =
+            if calls.failed > 0 { 0 } else { evidence.trips_without_failure.saturating_add(is_wanted.into()) };
         evidence.forget();
         evidence.left_after_success = has_succeeded;
         self.cluster.peers.numbers_mut(&self.service.name).close(self.now, number);
@@ -121,12 +127,12 @@ impl Participant<'_> {
     fn leave_alone(&mut self, reason: Reason) {
         self.leave(reason);
         self.service.breaker.ramp_apart();
-        self.service.evidence.opening = None;
+        self.service.evidence.cluster_trip = None;
     }
 
     /// Closes on this host alone, because `half_open.max_wait` has passed without a verdict.
     pub fn close_without_verdict(&mut self, reason: Reason) {
-        if self.service.opening().is_some() {
+        if self.service.cluster_trip().is_some() {
             self.leave_by_hand(reason.clone());
         }
         self.changes.push(SideEffect::Own(self.service.breaker.close_unused(self.now, reason)));
@@ -136,7 +142,7 @@ impl Participant<'_> {
     pub fn asked(&mut self) {
         self.half_open_if_over();
         let HalfOpen { max_wait, after_max_wait, .. } = self.service.breaker.policy().half_open;
-        let awaited_since = self.service.opening().and_then(|opening| opening.own.awaited_since);
+        let awaited_since = self.service.cluster_trip().and_then(|cluster_trip| cluster_trip.own.awaited_since);
         if after_max_wait == AfterMaxWait::Closed && awaited_since.is_some_and(|since| self.now >= since + max_wait) {
             self.close_without_verdict(Reason::MaxWaitOver);
         }
@@ -146,8 +152,9 @@ impl Participant<'_> {
     pub fn leave_by_hand(&mut self, reason: Reason) {
         self.service.evidence.forget();
         self.cluster.peers.close_by_hand(self.now, &self.service.name);
-        if let Some(opening) = self.service.evidence.opening.take_if(|opening| !opening.is_closed()) {
-            let left = ClusterNotice::Left { number: opening.number(), reason };
+        if let Some(cluster_trip) = self.service.evidence.cluster_trip.take_if(|cluster_trip| !cluster_trip.is_closed())
+        {
+            let left = ClusterNotice::Left { number: cluster_trip.number(), reason };
             self.changes.push(SideEffect::Step(left));
         }
         self.changes.push(SideEffect::Released);
@@ -155,8 +162,10 @@ impl Participant<'_> {
 
     /// Closes a service that has no calls to probe with. Peers are not told that its opening closed.
     pub fn close_unused(&mut self, reason: Reason) {
-        if let Some(opening) = self.service.evidence.opening.take().filter(|opening| !opening.is_closed()) {
-            let number = opening.number();
+        if let Some(cluster_trip) =
+            self.service.evidence.cluster_trip.take().filter(|cluster_trip| !cluster_trip.is_closed())
+        {
+            let number = cluster_trip.number();
             self.cluster.peers.numbers_mut(&self.service.name).leave_unused(number);
             self.changes.push(SideEffect::Step(ClusterNotice::Left { number, reason: reason.clone() }));
         }
@@ -166,7 +175,7 @@ impl Participant<'_> {
     /// Applies the opening's timers.
     pub fn expire(&mut self) {
         if self.service.reported_until().is_some_and(|until| until <= self.now) {
-            self.service.evidence.opening = None;
+            self.service.evidence.cluster_trip = None;
             self.changes.push(SideEffect::Released);
         } else {
             if self.service.is_wanted(self.now) {
@@ -180,25 +189,26 @@ impl Participant<'_> {
     pub fn resume(&mut self) {
         let held_until = self.service.breaker.state().local_override().and_then(|local_override| local_override.until);
         let is_over = held_until.is_some_and(|until| until <= self.now);
-        let Some(opening) = self.service.evidence.opening.as_ref().filter(|_| is_over) else { return };
+        let Some(cluster_trip) = self.service.evidence.cluster_trip.as_ref().filter(|_| is_over) else { return };
         let numbers = self.cluster.peers.of(&self.service.name).map(|known| known.numbers).unwrap_or_default();
-        if opening.is_closed() {
+        if cluster_trip.is_closed() {
             return;
         }
-        if opening.number() <= numbers.closed.max(numbers.left) {
+        if cluster_trip.number() <= numbers.closed.max(numbers.left) {
             // Nothing else would end this stay, and it would keep the service from being evicted.
-            self.service.evidence.opening = None;
+            self.service.evidence.cluster_trip = None;
             return;
         }
-        let (been, whole) = (opening.been(self.now), self.cluster.settings.opening_wait(self.service.breaker.policy()));
-        let notice = self.service.breaker.join(self.now, opening.entering.reason(), been, whole);
+        let (been, whole) =
+            (cluster_trip.been(self.now), self.cluster.settings.recovery_timeout_of(self.service.breaker.policy()));
+        let notice = self.service.breaker.join(self.now, cluster_trip.entering.reason(), been, whole);
         self.changes.push(SideEffect::Shared(notice));
     }
 
     /// Begins shared probing if the opening's Open has expired.
     fn half_open_if_over(&mut self) {
         let Some(change) = self.service.breaker.probe_together(self.now) else { return };
-        let number = self.service.opening().map_or(0, Opening::number);
+        let number = self.service.cluster_trip().map_or(0, ClusterTrip::number);
         self.changes.push(SideEffect::Step(ClusterNotice::HalfOpen { number }));
         self.changes.push(SideEffect::Shared(Some(change)));
         // Others may have probed enough while it was Open here.
@@ -208,27 +218,27 @@ impl Participant<'_> {
     /// Grants a probe: an extra one, or else by claiming the next turn.
     #[cold]
     pub fn grant_probe(&mut self, is_extra: bool) -> Grant {
-        let Some(opening) = self.service.evidence.opening.as_mut() else { return Grant::Unenforced };
+        let Some(cluster_trip) = self.service.evidence.cluster_trip.as_mut() else { return Grant::Unenforced };
         self.cluster.probes = self.cluster.probes.wrapping_add(1);
         let serial = self.cluster.probes;
-        opening.own.granted_at = Some(self.now);
-        opening.own.awaited_since.get_or_insert(self.now);
+        cluster_trip.own.granted_at = Some(self.now);
+        cluster_trip.own.awaited_since.get_or_insert(self.now);
         if is_extra {
-            opening.probes.start_unclaimed(serial);
-            self.changes.push(SideEffect::Step(ClusterNotice::ExtraProbe { number: opening.number() }));
+            cluster_trip.probes.start_unclaimed(serial);
+            self.changes.push(SideEffect::Step(ClusterNotice::ExtraProbe { number: cluster_trip.number() }));
             return Grant::Probe(serial);
         }
-        let probe = opening.probes.claim(self.now, serial);
-        let notice = ClusterNotice::Probe { number: opening.number(), probe };
+        let probe = cluster_trip.probes.claim(self.now, serial);
+        let notice = ClusterNotice::Probe { number: cluster_trip.number(), probe };
         self.changes.push(SideEffect::Step(notice));
-        self.changes.push(SideEffect::Alert(Urgency::Opening));
+        self.changes.push(SideEffect::Alert(Urgency::Trip));
         Grant::Probe(serial)
     }
 
     /// Records the outcome of a shared probe, and returns how it was counted.
     #[cold]
     pub fn settle_probe(&mut self, serial: u32, judged: Classified) -> Disposition {
-        let is_probing = self.service.opening().is_some();
+        let is_probing = self.service.cluster_trip().is_some();
         let policy = self.service.breaker.policy();
         let sample = match judged {
             Classified::Counts(sample) => Some(sample),
@@ -237,40 +247,40 @@ impl Participant<'_> {
         };
         // Any answer shows that the service is up, but its latency may not be typical.
         let good = sample.map_or(judged == Classified::Answered, |sample| is_good_probe(policy, sample));
-        let returned = self.service.evidence.opening.as_mut().and_then(|opening| {
+        let returned = self.service.evidence.cluster_trip.as_mut().and_then(|cluster_trip| {
             if good {
-                opening.probes.claim_if_unclaimed(self.now, serial);
+                cluster_trip.probes.claim_if_unclaimed(self.now, serial);
             }
-            Some((opening.probes.returned(serial)?, opening))
+            Some((cluster_trip.probes.returned(serial)?, cluster_trip))
         });
-        let Some((probe, opening)) = returned else {
+        let Some((probe, cluster_trip)) = returned else {
             return if sample.is_some() { Disposition::Dropped } else { Disposition::Nowhere };
         };
         if good {
-            opening.probes.succeeded(probe, sample.and_then(Sample::duration));
-            if is_probing && self.cluster.settings.guards.own_probes {
+            cluster_trip.probes.succeeded(probe, sample.and_then(Sample::duration));
+            if is_probing && self.cluster.settings.switches.own_probes {
                 self.service.round.keep_turn();
             }
-        } else if sample.is_none_or(|sample| sample.is_host_fault() || opening.blame.excuses(sample.lineage)) {
+        } else if sample.is_none_or(|sample| sample.is_host_fault() || cluster_trip.blame.excuses(sample.lineage)) {
             return Disposition::Nowhere;
         } else {
-            opening.probes.failed(probe);
+            cluster_trip.probes.failed(probe);
         }
-        opening.own.record(policy, good, sample);
-        let notice = ClusterNotice::Probed { number: opening.number(), probe, good };
+        cluster_trip.own.record(policy, good, sample);
+        let notice = ClusterNotice::Probed { number: cluster_trip.number(), probe, good };
         self.changes.push(SideEffect::Step(notice));
         self.decide_by_probes();
-        self.changes.push(SideEffect::Alert(Urgency::Opening));
+        self.changes.push(SideEffect::Alert(Urgency::Trip));
         sample.map_or(Disposition::Answered, Disposition::Probe)
     }
 
     /// Merges a peer's probe results for this host's opening.
     pub fn learn(&mut self, peer_report: &PeerReport) {
-        let Some(stay) = &peer_report.digest.stay else { return };
-        let opening = self.service.evidence.opening.as_mut();
+        let Some(participation) = &peer_report.digest.participation else { return };
+        let cluster_trip = self.service.evidence.cluster_trip.as_mut();
         // After closing too: others may still need our successes.
-        if let Some(opening) = opening.filter(|opening| opening.number() == stay.number) {
-            opening.probes.learn(self.now, &stay.probes);
+        if let Some(cluster_trip) = cluster_trip.filter(|cluster_trip| cluster_trip.number() == participation.number) {
+            cluster_trip.probes.learn(self.now, &participation.probes);
             if peer_report.digest.flags.thawed {
                 self.service.breaker.note_thaw(self.now);
             }
@@ -280,21 +290,29 @@ impl Participant<'_> {
 
     /// Leaves the opening once enough probes have succeeded, of all hosts or of this one, and its waits are over.
     fn decide_by_probes(&mut self) {
-        let (policy, may_leave_alone) = (self.service.breaker.policy(), self.cluster.settings.guards.own_probes);
+        let (policy, may_leave_alone) = (self.service.breaker.policy(), self.cluster.settings.switches.own_probes);
         let needed = policy.half_open.verdict.probes();
-        let own = self.service.opening().and_then(|opening| opening.own.passed(policy)).filter(|_| may_leave_alone);
+        let own = self
+            .service
+            .cluster_trip()
+            .and_then(|cluster_trip| cluster_trip.own.passed(policy))
+            .filter(|_| may_leave_alone);
         let reported = self.cluster.peers.of(&self.service.name).into_iter().flat_map(|known| known.peer_reports());
         let (may_degrade, must_wait) =
             (self.service.breaker.may_degrade(), self.service.breaker.retry_at(self.now).is_some());
-        let Some(opening) = self.service.opening_mut() else { return };
-        let stays = reported.filter_map(|reported| reported.peer_report.digest.stay.as_ref());
-        let number = opening.number();
-        let good = opening.probes.pool(stays.filter(|stay| stay.number == number).map(|stay| &stay.probes));
-        let good = if may_degrade && good > 0 { good.max(opening.probes.history().successes()) } else { good };
+        let Some(cluster_trip) = self.service.cluster_trip_mut() else { return };
+        let participations = reported.filter_map(|reported| reported.peer_report.digest.participation.as_ref());
+        let number = cluster_trip.number();
+        let good = cluster_trip.probes.pool(
+            participations
+                .filter(|participation| participation.number == number)
+                .map(|participation| &participation.probes),
+        );
+        let good = if may_degrade && good > 0 { good.max(cluster_trip.probes.history().successes()) } else { good };
         if good < needed && own.is_none() || must_wait {
             return;
         }
-        match self.service.breaker.state().refuses_until() {
+        match self.service.breaker.state().open_until() {
             Some(until) if self.now < until => {}
             Some(_) => self.half_open_if_over(),
             None => match own.filter(|_| good < needed) {
@@ -327,7 +345,7 @@ impl Participant<'_> {
     fn ramp_along(&mut self, along: SharedRamp) {
         let name = self.service.name.clone();
         let reported = self.cluster.peer_digests(self.now, &name);
-        let fastest_us = reported.filter_map(|(digest, _)| digest.stay?.probes.fastest_us).min();
+        let fastest_us = reported.filter_map(|(digest, _)| digest.participation?.probes.fastest_us).min();
         let fastest = fastest_us.map(|took| Duration::from_micros(took.get().into()));
         let ramp_inputs = self.cluster.ramp_inputs(self.now, self.service, fastest);
         self.cluster.peers.numbers_mut(&name).leave(along.number);

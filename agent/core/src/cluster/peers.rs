@@ -24,7 +24,7 @@ use crate::time::{Moment, MonoTime};
 
 pub use calling_peer::CallingPeer;
 pub use hosts::Member;
-pub use reports::{Cutoff, LatestReport, OpeningNumbers, ServiceReport, ServiceReports};
+pub use reports::{Cutoff, LatestReport, ServiceReport, ServiceReports, TripNumbers};
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Peers {
@@ -64,7 +64,11 @@ impl Peers {
     pub fn receive(&mut self, now: MonoTime, peer_report: &PeerReport, way: Channel) -> bool {
         let made = Moment::before(now, peer_report.age);
         // An impossibly high number is a lie or a fault, and no later opening could exceed it.
-        if peer_report.digest.stay.is_some_and(|stay| !(1..=NUMBER_MAX).contains(&stay.number)) {
+        if peer_report
+            .digest
+            .participation
+            .is_some_and(|participation| !(1..=NUMBER_MAX).contains(&participation.number))
+        {
             self.dropped += 1;
             return false;
         }
@@ -73,8 +77,8 @@ impl Peers {
         host.contacted_at(made);
         let name = self.interned(&peer_report.host);
         let service = self.services.entry(peer_report.digest.service.clone()).or_default();
-        if let Some(stay) = &peer_report.digest.stay {
-            service.numbers.record_stay(stay);
+        if let Some(participation) = &peer_report.digest.participation {
+            service.numbers.record_participation(participation);
         }
         let is_first = !service.knows(&name);
         let has_room = !is_first || self.peer_reports < PEER_REPORTS_MAX;
@@ -180,7 +184,7 @@ impl Peers {
         self.services.get(service)
     }
 
-    pub fn numbers_mut(&mut self, service: &ServiceName) -> &mut OpeningNumbers {
+    pub fn numbers_mut(&mut self, service: &ServiceName) -> &mut TripNumbers {
         &mut self.services.entry(service.clone()).or_default().numbers
     }
 
@@ -258,7 +262,7 @@ impl Peers {
     /// Forgets a service without reports, but keeps its opening numbers while there is room.
     fn tidy(&mut self, service: &ServiceName) {
         let Some(known) = self.services.get_mut(service).filter(|known| known.is_quiet()) else { return };
-        if known.numbers == OpeningNumbers::default() {
+        if known.numbers == TripNumbers::default() {
             self.services.remove(service);
             return;
         }

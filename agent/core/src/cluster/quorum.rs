@@ -26,9 +26,9 @@ mod combined;
 use std::time::Duration;
 
 use crate::calls::spans::{Spans, span};
-use crate::guards::Guards;
 use crate::judgement::{Judgement, Scope};
 use crate::policy::Rate;
+use crate::switches::RuleSwitches;
 use combined::{Quorum, Witnesses};
 
 /// One caller's evidence about the service.
@@ -41,9 +41,9 @@ pub struct Witness<'a> {
     /// How often it calls, in calls per 1,000 s; 0 if it does not say.
     pub rate: u32,
     /// Its own breaker is Open, by the service's failures.
-    pub standing: bool,
+    pub tripped: bool,
     /// It is in an opening and makes no calls, so its silence does not imply successes.
-    pub in_opening: bool,
+    pub in_cluster_trip: bool,
     /// It is this host, so its counts are complete.
     pub myself: bool,
 }
@@ -58,7 +58,7 @@ pub struct Criteria {
     pub minimum: u64,
     /// The shortest span judged: an index into the spans.
     pub shortest_span: usize,
-    pub guards: Guards,
+    pub switches: RuleSwitches,
     /// Whether two failing hosts suffice, or the only caller.
     pub is_corroborated: bool,
 }
@@ -73,23 +73,23 @@ pub fn judge(criteria: &Criteria, zone: Option<&str>, witnesses: &[Witness<'_>])
     let (index, combined) = callers.judged();
     // The shortfall to the minimum counts as successes.
     let failed_needed = criteria.failed_needed(combined.calls.max(criteria.minimum));
-    let (failing, standing) = (callers.failing(index), callers.standing(index));
+    let (failing, tripped) = (callers.failing(index), callers.tripped(index));
     let by_rate = criteria.trips_by_rate && combined.failed >= failed_needed && failing.is_reached();
-    let Quorum { hosts, needed } = if !by_rate && standing.is_reached() { standing } else { failing };
+    let Quorum { hosts, needed } = if !by_rate && tripped.is_reached() { tripped } else { failing };
     // Standing hosts say nothing about the last moments, in which even a busy host may have had too few calls.
     let is_good = callers.first_hand_good(index) || !by_rate && callers.has_only_successes(index.max(RECENT));
     Judgement {
-        trips: by_rate || standing.is_reached(),
+        trips: by_rate || tripped.is_reached(),
         scope,
         span: span(index),
         calls: combined.calls,
         failed: combined.failed,
         failed_needed,
         failing_hosts: hosts,
-        standing_hosts: standing.hosts,
+        tripped_hosts: tripped.hosts,
         hosts_needed: needed,
         callers: callers.count(),
-        first_hand_good: criteria.guards.first_hand && is_good,
+        first_hand_good: criteria.switches.first_hand && is_good,
     }
 }
 
@@ -108,8 +108,9 @@ impl Scope {
 impl Criteria {
     /// The criteria for a global service that has tripped in another pool: four failures in six calls, without a margin.
     pub fn corroborated(self) -> Self {
-        let (threshold, guards) = (self.threshold.max(Rate::percent(60)), Guards { margin: false, ..self.guards });
-        Self { threshold, minimum: self.minimum.min(6), guards, is_corroborated: true, ..self }
+        let (threshold, switches) =
+            (self.threshold.max(Rate::percent(60)), RuleSwitches { margin: false, ..self.switches });
+        Self { threshold, minimum: self.minimum.min(6), switches, is_corroborated: true, ..self }
     }
 
     /// Returns how many of `calls` must fail for a trip.
@@ -120,7 +121,7 @@ impl Criteria {
         let root = calls.saturating_mul(2_250_000).isqrt();
         // In an hour of 20 % and of 30 % errors, a model of twenty hosts opened 28 and 827 times without the margin, and
         // never with it.
-        let margin = if self.guards.margin { root.saturating_mul(1_000).min(left / 4 * 3) } else { 0 };
+        let margin = if self.switches.margin { root.saturating_mul(1_000).min(left / 4 * 3) } else { 0 };
         at_threshold.saturating_add(margin).div_ceil(MILLION)
     }
 }

@@ -18,7 +18,7 @@ use crate::digest::{FailureDigest, Flags, RampStatus};
 use crate::name::ServiceName;
 use crate::policy::Recovery;
 use crate::recovery::ramp::{Delays, PeerRamp, SPAN};
-use crate::services::opening::Opening;
+use crate::services::cluster_trip::ClusterTrip;
 use crate::services::own_probes::own_probe_interval;
 use crate::services::{Elsewhere, Service};
 use crate::time::MonoTime;
@@ -29,49 +29,49 @@ impl Cluster {
         &self,
         now: MonoTime,
         service: &Service,
-        opening: &Opening,
+        cluster_trip: &ClusterTrip,
     ) -> Result<(), Option<MonoTime>> {
-        if !self.settings.guards.probe_budget {
+        if !self.settings.switches.probe_budget {
             return Ok(());
         }
-        let own_turn = self.own_turn(now, service, opening);
+        let own_turn = self.own_turn(now, service, cluster_trip);
         if self.is_outlier() {
             return if own_turn.is_some_and(|at| now >= at) { Ok(()) } else { Err(own_turn) };
         }
         // If Open has expired with no acquire since, HalfOpen would begin with this call.
-        let is_open = service.breaker.state().refuses_until().is_some();
-        let due = if is_open { now } else { opening.probes.due(service.breaker.since()) };
+        let is_open = service.breaker.state().open_until().is_some();
+        let due = if is_open { now } else { cluster_trip.probes.due(service.breaker.since()) };
         let earliest = |at: MonoTime| own_turn.map_or(at, |own| own.min(at));
         if now < earliest(due) {
             return Err(Some(earliest(due)));
         }
-        let (order, probe) = (opening.order, opening.probes.next());
+        let (order, probe) = (cluster_trip.order, cluster_trip.probes.next());
         let mine = (order.rank(probe, &self.settings.me), &self.settings.me);
         let callers = self.peers.callers(now, &service.name);
         let ahead = callers.filter(|caller| {
             let before = || (order.rank(probe, caller.host), caller.host) < mine;
-            !caller.is_outlier() && self.may_probe(*caller, opening) && before()
+            !caller.is_outlier() && self.may_probe(*caller, cluster_trip) && before()
         });
-        let at = earliest(due + opening.probes.wait_of(ahead.count()));
+        let at = earliest(due + cluster_trip.probes.wait_of(ahead.count()));
         if now < at { Err(Some(at)) } else { Ok(()) }
     }
 
     /// When this host may probe out of turn. The first time differs between hosts, because they enter together.
-    fn own_turn(&self, now: MonoTime, service: &Service, opening: &Opening) -> Option<MonoTime> {
+    fn own_turn(&self, now: MonoTime, service: &Service, cluster_trip: &ClusterTrip) -> Option<MonoTime> {
         let interval = own_probe_interval(self.fit_callers(now, &service.name).count() + 1);
         let first = || {
-            let per_mille = 750 + (opening.order.rank(0, &self.settings.me) % 250) as u32;
-            let wait = self.settings.opening_wait(service.breaker.policy());
-            now.before(opening.been(now)) + wait + interval * per_mille / 1_000
+            let per_mille = 750 + (cluster_trip.order.rank(0, &self.settings.me) % 250) as u32;
+            let wait = self.settings.recovery_timeout_of(service.breaker.policy());
+            now.before(cluster_trip.been(now)) + wait + interval * per_mille / 1_000
         };
-        self.settings.guards.own_probes.then(|| opening.own.granted_at.map_or_else(first, |at| at + interval))
+        self.settings.switches.own_probes.then(|| cluster_trip.own.granted_at.map_or_else(first, |at| at + interval))
     }
 
     /// Whether the service has asked a quorum of callers to wait. Fewer may have rate limits of their own. Even a quorum
     /// may, so it binds this host for no longer than one wait can last.
-    pub(crate) fn waits_with_peers(&self, now: MonoTime, service: &Service, opening: &Opening) -> bool {
+    pub(crate) fn waits_with_peers(&self, now: MonoTime, service: &Service, cluster_trip: &ClusterTrip) -> bool {
         let policy = service.breaker.policy();
-        let unprobed_for = opening.own.granted_at.map_or(opening.been(now), |at| now.since(at));
+        let unprobed_for = cluster_trip.own.granted_at.map_or(cluster_trip.been(now), |at| now.since(at));
         if policy.recovery == Recovery::Fixed || unprobed_for >= policy.recovery_timeout * 11 / 10 {
             return false;
         }
@@ -80,13 +80,13 @@ impl Cluster {
 
     /// Whether a peer may take the next probe. It must have demand, and be in this opening or failing and about to
     /// enter it.
-    fn may_probe(&self, caller: CallingPeer<'_>, opening: &Opening) -> bool {
+    fn may_probe(&self, caller: CallingPeer<'_>, cluster_trip: &ClusterTrip) -> bool {
         let Some((latest, _)) = caller.latest.filter(|_| !caller.is_overridden()) else { return false };
         let Flags { wanted, advisory, waiting, .. } = latest.digest.flags;
-        let number = opening.number();
-        let is_there = match &latest.digest.stay {
-            Some(stay) if stay.is_in() => stay.number == number,
-            Some(stay) if stay.number >= number => false,
+        let number = cluster_trip.number();
+        let is_there = match &latest.digest.participation {
+            Some(participation) if participation.is_in() => participation.number == number,
+            Some(participation) if participation.number >= number => false,
             Some(_) | None => caller.fails(Cutoff::NONE),
         };
         wanted && !advisory && !waiting && is_there
@@ -95,7 +95,7 @@ impl Cluster {
     /// How a service fares on the peers that call it. Peers without recent calls say nothing, or idle hosts would keep
     /// each other open.
     pub(crate) fn health_elsewhere(&self, now: MonoTime, service: &Service) -> Elsewhere {
-        let (mut healthy, mut failing, mut in_opening) = (0, 0, 0);
+        let (mut healthy, mut failing, mut in_cluster_trip) = (0, 0, 0);
         for caller in self.fit_callers(now, &service.name) {
             let Some((latest, age)) = caller.latest else {
                 healthy += 1;
@@ -107,14 +107,14 @@ impl Cluster {
             let recent = spans[SEEN_IN..].iter().find(|span| span.calls > 0);
             if is_open && (digest.flags.wanted || spans[SPANS - 1].failed > 0) {
                 failing += 1;
-                in_opening += usize::from(caller.stay().is_some());
+                in_cluster_trip += usize::from(caller.participation().is_some());
             } else if let Some(recent) = recent.filter(|_| !is_open) {
                 *(if too_many(service, *recent) { &mut failing } else { &mut healthy }) += 1;
             }
         }
         match (healthy, failing) {
             (0, 0) => Elsewhere::Unknown,
-            _ if healthy > failing && in_opening < QUORUM_MIN => Elsewhere::Healthy,
+            _ if healthy > failing && in_cluster_trip < QUORUM_MIN => Elsewhere::Healthy,
             _ => Elsewhere::Failing,
         }
     }

@@ -4,10 +4,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::peers::PeerTimeouts;
-use crate::guards::Guards;
 use crate::name::HostId;
 use crate::policy::Authority;
 use crate::policy::Policy;
+use crate::switches::RuleSwitches;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ClusterSettings {
@@ -25,7 +25,7 @@ pub struct ClusterSettings {
     pub reach: PeerTimeouts,
     /// Whether gossip is off, so that alerts have no receiver.
     pub is_alone: bool,
-    pub guards: Guards,
+    pub switches: RuleSwitches,
 }
 
 impl ClusterSettings {
@@ -35,8 +35,8 @@ impl ClusterSettings {
     }
 
     /// How long an opening of a service with this policy is Open.
-    pub fn opening_wait(&self, policy: &Policy) -> Duration {
-        policy.opening_wait.unwrap_or(self.recovery_timeout)
+    pub fn recovery_timeout_of(&self, policy: &Policy) -> Duration {
+        policy.cluster_recovery_timeout.unwrap_or(self.recovery_timeout)
     }
 
     /// Returns the settings of an agent without peers.

@@ -86,7 +86,7 @@ fn service<'a>(
         callers += 1;
         let Some(digest) = digest else { continue };
         // After an override has expired, a breaker is half-open without any failure.
-        let has_failed = digest.failed > 0 || digest.spans[SPANS - 1].failed > 0 || digest.stay.is_some();
+        let has_failed = digest.failed > 0 || digest.spans[SPANS - 1].failed > 0 || digest.participation.is_some();
         match digest.state {
             StateKind::Open => open += 1,
             StateKind::HalfOpen if has_failed => open += 1,
@@ -95,7 +95,7 @@ fn service<'a>(
             _ => {}
         }
         demand += u64::from(digest.demand);
-        has_opening |= digest.stay.is_some_and(|stay| stay.is_in());
+        has_opening |= digest.participation.is_some_and(|participation| participation.is_in());
     }
     let (condition, affected) = match (open, ramping) {
         _ if is_overridden => (RegionCondition::Overridden, callers),

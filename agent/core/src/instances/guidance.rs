@@ -106,7 +106,7 @@ impl Instances {
 impl InstanceGuidance {
     fn follow(&mut self, now: MonoTime, endpoint: &Service) {
         let share = endpoint.page_level(now, endpoint.breaker.policy().enforce).share;
-        if endpoint.never_refuses() {
+        if endpoint.never_rejects() {
             *self = Self::default();
         } else if endpoint.state() == StateKind::ForcedOpen || share == Rate::percent(0) {
             self.weight = 0.0;
@@ -118,7 +118,7 @@ impl InstanceGuidance {
 /// Whether the policy and the overrides let weights move a service's calls.
 pub fn is_weighted(service: &ServiceName, services: &Services, policies: &dyn PolicyResolver) -> bool {
     let policy = policies.resolve_policy(service).policy;
-    let is_lifted = levels(service.as_str()).filter_map(|name| services.view(name)).any(Service::never_refuses);
+    let is_lifted = levels(service.as_str()).filter_map(|name| services.view(name)).any(Service::never_rejects);
     policy.instance_weights && policy.enforce > Rate::percent(0) && !is_lifted
 }
 

@@ -161,12 +161,13 @@ impl Outliers {
 
     /// A caller that stays on a slow instance, as an ordered list does, never gets the prompt answer that would blame it.
     fn is_blamed(&self, now: MonoTime, instance: &str, suspected_for: Duration) -> bool {
-        let stays = self.health.run(instance).is_some_and(|run| run.is_slow && now.since(run.latest) < STAYS_FOR / 2);
+        let participations =
+            self.health.run(instance).is_some_and(|run| run.is_slow && now.since(run.latest) < STAYS_FOR / 2);
         let by_peer = |(at, faults): &(MonoTime, Faults)| {
             faults.get(instance).is_some_and(|counts| counts.aged(now.since(*at)).bad() > BLAMED_MIN)
         };
         let is_blamed = self.health.is_blamed(now, instance) || self.peers.values().any(by_peer);
-        (is_blamed || stays && suspected_for >= STAYS_FOR) && !self.health.has_excused_calls(now, instance)
+        (is_blamed || participations && suspected_for >= STAYS_FOR) && !self.health.has_excused_calls(now, instance)
     }
 
     /// Whether an instance is usually slower than its siblings, and `took` no longer than such an instance may.

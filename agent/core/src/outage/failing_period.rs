@@ -10,7 +10,7 @@ pub struct FailingPeriod {
     pub lasted: Duration,
     /// The calls that ended in it, and those that were rejected.
     pub count: CallCount,
-    pub refused: u64,
+    pub rejected: u64,
     /// The mean duration of the failed calls, if they were timed.
     pub failure_took: Option<Duration>,
     /// Whether the hosts of a cluster decided together.
@@ -26,7 +26,7 @@ impl FailingPeriod {
         self,
         age: Duration,
         ended: CallCount,
-        refused: u64,
+        rejected: u64,
         took: Option<Duration>,
     ) -> Option<Self> {
         let count = CallCount { calls: ended.calls.checked_sub(self.calls_before?)?.max(ended.failed), ..ended };
@@ -34,7 +34,7 @@ impl FailingPeriod {
         let failed = u128::from(count.failed.saturating_sub(self.count.failed));
         let keeps_half_its_rate = failed * 2 * u128::from(self.count.calls) >= calls * u128::from(self.count.failed);
         let continues = failed > 0 && (failed * CALLS_PER_FAILURE_MAX >= calls || keeps_half_its_rate);
-        let extended = Self { lasted: age, count, refused, failure_took: took, ..self };
+        let extended = Self { lasted: age, count, rejected, failure_took: took, ..self };
         Some(if continues { extended } else { self })
     }
 }

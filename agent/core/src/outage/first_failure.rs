@@ -123,7 +123,7 @@ impl Failures {
 
     /// Returns the counts at the start of the outage that has just opened a service. That is its first failure if it
     /// was recent, and otherwise now.
-    pub(super) fn before_opening(&self, now: MonoTime, view: &Service) -> CallCount {
+    pub(super) fn before_trip(&self, now: MonoTime, view: &Service) -> CallCount {
         self.onset(view).filter(|onset| now.since(onset.at) <= LATELY).map_or(self.count(view), |onset| onset.before)
     }
 
@@ -360,7 +360,7 @@ fn failing_for(peer: &PeerReport) -> Option<Duration> {
     if digest.flags.outlier {
         return None;
     }
-    let standing = digest.flags.standing.then_some(digest.age);
+    let tripped = digest.flags.tripped.then_some(digest.age);
     let fails = |index: &usize| is_failing(digest.spans[*index].failed.into(), digest.spans[*index].calls.into());
     // Take the longest failing span. Its first failure is older than the longest shorter span with fewer failures. Only
     // three quarters of that span are certain, because its oldest quarter is only partly counted.
@@ -369,7 +369,7 @@ fn failing_for(peer: &PeerReport) -> Option<Duration> {
         let lacking = (0..longest).rev().find(|index| digest.spans[*index].failed < failed);
         lacking.map_or(Duration::ZERO, |index| span(index) / 4 * 3)
     });
-    Some(standing.max(reported)? + peer.age)
+    Some(tripped.max(reported)? + peer.age)
 }
 
 /// A trip within this time of an outage's first failure is attributed to that failure.

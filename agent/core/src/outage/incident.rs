@@ -63,7 +63,7 @@ pub struct Trigger {
 pub struct Cost {
     /// Calls that failed, from the first failure to the end.
     pub failed: u64,
-    pub refused: u64,
+    pub rejected: u64,
     /// Refused calls that would have failed, estimated, in millionths of a call.
     pub spared_ppm: u64,
 }
@@ -188,7 +188,7 @@ impl Incidents {
                 last.recovered = false;
                 last.is_retired = false;
                 last.cost.failed = last.cost.failed.saturating_add(incident.cost.failed);
-                last.cost.refused = last.cost.refused.saturating_add(incident.cost.refused);
+                last.cost.rejected = last.cost.rejected.saturating_add(incident.cost.rejected);
                 return;
             }
             incident.at = incident.at.max(Moment::before(now, ended_ago));

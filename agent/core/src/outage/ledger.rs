@@ -20,7 +20,7 @@ use super::incident::{Cost, Finding, Incident, Incidents, Symptom, Trigger};
 use super::ramp_progress::RampProgress;
 use super::selection::{Relevance, by_relevance};
 use super::significance::CallCount;
-use super::stats::{OutageStats, RefusalCause, STATES};
+use super::stats::{OutageStats, RejectionSource, STATES};
 use super::symptoms::Symptoms;
 use crate::breaker::notice::{ClusterNotice, Notice, Transition};
 use crate::breaker::state::{State, StateKind};
@@ -56,9 +56,9 @@ struct Account {
     /// The service's failed calls at the end of the last incident.
     failed_before: u64,
     /// The latest rejections outside an incident: the time of the last, and their number.
-    refused_before: (MonoTime, u64),
+    rejected_before: (MonoTime, u64),
     /// Why calls were last refused, and when that ended.
-    cause: Option<RefusalCause>,
+    cause: Option<RejectionSource>,
     ended: Option<MonoTime>,
     /// The failure rate at the trip, if known.
     failed_ppm: u64,
@@ -141,7 +141,7 @@ impl Ledger {
             is_of_instance: name.top() != name.as_str(),
             is_ongoing: incident.lasted.is_none(),
             is_retired: incident.is_retired,
-            lost: incident.cost.failed.saturating_add(incident.cost.refused),
+            lost: incident.cost.failed.saturating_add(incident.cost.rejected),
         });
         found.truncate(limit);
         found.sort_by_key(|(_, incident)| std::cmp::Reverse(incident.at));
@@ -172,8 +172,8 @@ impl Ledger {
                 let is_closed = services.view(service.as_str()).is_none_or(|view| view.state() == StateKind::Closed);
                 account.tripped = (incident.symptom().is_none() && !is_closed).then_some(tripped);
                 // An estimate until the next probe. If no call was refused yet, assume that all would fail.
-                let Cost { refused, spared_ppm, .. } = incident.cost;
-                account.failed_ppm = spared_ppm.checked_div(refused).unwrap_or(1_000_000).min(1_000_000);
+                let Cost { rejected, spared_ppm, .. } = incident.cost;
+                account.failed_ppm = spared_ppm.checked_div(rejected).unwrap_or(1_000_000).min(1_000_000);
                 account.incidents.affected_at = Some(Moment::before(MonoTime::START, away));
             }
             self.account(services, service).incidents.push(incident);
@@ -215,7 +215,7 @@ impl Ledger {
         match notice {
             Notice::Changed(change) => {
                 if change.to == StateKind::Open && account.tripped.is_none() {
-                    account.before = host.failures.before_opening(change.at, view);
+                    account.before = host.failures.before_trip(change.at, view);
                 }
                 let has_recovered = account.has_recovered_before(change);
                 let is_recent = |episode: &Episode| now.since(episode.last_at) < QUIET_RAMP;
@@ -332,8 +332,8 @@ impl Ledger {
         let counted = if account.failed_before <= count.failed { account.failed_before } else { 0 };
         incident.cost.failed = count.failed - before.failed.max(counted);
         incident.failing = Some(FailingPeriod { calls_before: Some(before.calls), ..FailingPeriod::default() });
-        let (refused_at, refused) = std::mem::take(&mut account.refused_before);
-        incident.cost.refused = if refused_at >= since { refused } else { 0 };
+        let (refused_at, refused) = std::mem::take(&mut account.rejected_before);
+        incident.cost.rejected = if refused_at >= since { refused } else { 0 };
         let of_peers = |period| host.successes_of_peers(now, view, period);
         account.incidents.begin(now, incident, before.calls.saturating_sub(before.failed), of_peers);
         account.incidents.extend_to(since.max(refused_at));
@@ -398,7 +398,7 @@ impl Account {
 
     fn follow_breaker(&mut self, now: MonoTime, view: &Service) {
         if let Some(failing) = self.incidents.current().and_then(|incident| incident.failing.as_mut()) {
-            failing.is_shared |= view.opening().is_some();
+            failing.is_shared |= view.cluster_trip().is_some();
         }
         let ramp = view.breaker.ramp();
         let allowed = ramp.map(Ramp::allowed_share);
@@ -422,7 +422,7 @@ impl Account {
             self.outage_stats.entered[index] += 1;
         }
         self.cause = match change.to {
-            StateKind::ForcedOpen => Some(RefusalCause::Operator),
+            StateKind::ForcedOpen => Some(RejectionSource::Operator),
             StateKind::Open => None,
             _ => self.cause,
         };

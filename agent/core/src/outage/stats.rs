@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use crate::breaker::state::StateKind;
-use crate::services::OpeningView;
+use crate::services::ClusterTripView;
 
 /// The cumulative outage statistics of a service.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
@@ -11,7 +11,7 @@ pub struct OutageStats {
     /// How often it entered each state, in the order of [`STATES`].
     pub entered: [u64; STATES.len()],
     /// Refused calls by whose evidence they were refused on, in the order of [`CAUSES`].
-    pub refused: [u64; CAUSES.len()],
+    pub rejected: [u64; CAUSES.len()],
     /// How often it came back from Open to Closed by itself.
     pub recovered: u64,
     /// The total duration of those recoveries.
@@ -38,20 +38,20 @@ pub struct OutageStats {
 
 /// The evidence on which a call is refused, in the order of [`CAUSES`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum RefusalCause {
+pub enum RejectionSource {
     Own,
     Cluster,
     /// Reports of peers alone.
-    Hearsay,
+    PeerReports,
     Operator,
 }
 
-impl RefusalCause {
+impl RejectionSource {
     /// The cause, given the refusing service's state and its opening, if any.
-    pub fn of(state: StateKind, opening: Option<&OpeningView>) -> Self {
-        match opening {
+    pub fn of(state: StateKind, cluster_trip: Option<&ClusterTripView>) -> Self {
+        match cluster_trip {
             _ if state == StateKind::ForcedOpen => Self::Operator,
-            Some(opening) if opening.on_hearsay => Self::Hearsay,
+            Some(cluster_trip) if cluster_trip.on_peer_reports => Self::PeerReports,
             Some(_) => Self::Cluster,
             None => Self::Own,
         }

@@ -17,16 +17,16 @@ impl ProxyHandler<'_> {
         let allowed = ProxyVerdict::Allowed { permit: None };
         // Envoy logs a waiting call only at first, so its questions keep a stall current.
         self.take_waiting(now, proxy, service, WaitingCalls::default());
-        let Some(Guidance { state, refusal, enforced, is_limited, .. }) = self.guide(now, proxy, service) else {
+        let Some(Guidance { state, rejection, enforced, is_limited, .. }) = self.guide(now, proxy, service) else {
             return allowed;
         };
         match state {
-            StateKind::Closed | StateKind::Disabled | StateKind::MetricsOnly if refusal.is_none() && !is_limited => {
+            StateKind::Closed | StateKind::Disabled | StateKind::MetricsOnly if rejection.is_none() && !is_limited => {
                 return allowed;
             }
             // The call would be a probe, unless the policy does not enforce its refusal.
-            StateKind::Open | StateKind::HalfOpen if !is_logged && refusal.is_none() => {
-                return if enforced == Rate::ALL { ProxyVerdict::Refused { retry_after: None } } else { allowed };
+            StateKind::Open | StateKind::HalfOpen if !is_logged && rejection.is_none() => {
+                return if enforced == Rate::ALL { ProxyVerdict::Rejected { retry_after: None } } else { allowed };
             }
             _ => {}
         }
@@ -39,9 +39,9 @@ impl ProxyHandler<'_> {
                 self.release(now, proxy, permit);
                 allowed
             }
-            refused @ ProxyVerdict::Refused { .. } => {
+            refused @ ProxyVerdict::Rejected { .. } => {
                 if enforced == Rate::ALL && matches!(state, StateKind::Open | StateKind::ForcedOpen) {
-                    self.proxies.compliance(proxy).refused(now, service);
+                    self.proxies.compliance(proxy).rejected(now, service);
                 }
                 refused
             }

@@ -30,7 +30,7 @@ pub(super) struct Compliance {
     /// Whether it was seen to obey since it last disobeyed.
     has_obeyed: bool,
     /// A refusal that no call to its service has followed so far.
-    refused: Option<(ServiceName, MonoTime)>,
+    rejected: Option<(ServiceName, MonoTime)>,
 }
 
 impl Compliance {
@@ -47,18 +47,18 @@ impl Compliance {
     }
 
     /// Records that the proxy was told not to forward a call.
-    pub(super) fn refused(&mut self, now: MonoTime, service: &ServiceName) {
-        self.refused.get_or_insert_with(|| (service.clone(), now));
+    pub(super) fn rejected(&mut self, now: MonoTime, service: &ServiceName) {
+        self.rejected.get_or_insert_with(|| (service.clone(), now));
     }
 
     /// Records a call. `is_refused` means that the service had been refused for at least [`KNOWN_AFTER`].
     pub(super) fn called(&mut self, now: MonoTime, service: &ServiceName, began: MonoTime, is_refused: bool) {
-        self.has_obeyed |= self.is_refusal_confirmed(now);
+        self.has_obeyed |= self.is_rejection_confirmed(now);
         self.called = Some(now);
         if is_refused {
             (self.disobeyed, self.has_obeyed) = (Some(now), false);
         }
-        self.refused.take_if(|(refused, at)| is_refused || refused == service && began >= *at);
+        self.rejected.take_if(|(refused, at)| is_refused || refused == service && began >= *at);
     }
 
     /// Returns `None` if nothing has been observed yet, or the proxy has not been seen for [`REMEMBERED_FOR`].
@@ -75,12 +75,12 @@ impl Compliance {
         } else if within(self.disobeyed, IN_TOUCH_FOR) {
             Some(ProxyState::Disobeys)
         } else {
-            (self.has_obeyed || self.is_refusal_confirmed(now)).then_some(ProxyState::Obeys)
+            (self.has_obeyed || self.is_rejection_confirmed(now)).then_some(ProxyState::Obeys)
         }
     }
 
-    fn is_refusal_confirmed(&self, now: MonoTime) -> bool {
-        self.called.is_some() && self.refused.as_ref().is_some_and(|(_, at)| now.since(*at) >= LOGGED_WITHIN)
+    fn is_rejection_confirmed(&self, now: MonoTime) -> bool {
+        self.called.is_some() && self.rejected.as_ref().is_some_and(|(_, at)| now.since(*at) >= LOGGED_WITHIN)
     }
 }
 
@@ -138,7 +138,7 @@ mod tests {
         for (calls, state) in [(&[][..], None), (&[1], Some(ProxyState::Obeys)), (&[1, 3], None)] {
             let mut compliance = Compliance::default();
             compliance.asked(at(2));
-            compliance.refused(at(2), &ServiceName::parse("payments").unwrap());
+            compliance.rejected(at(2), &ServiceName::parse("payments").unwrap());
             calls.iter().for_each(|second| call(&mut compliance, *second, false));
             assert_eq!([4, 6].map(|second| compliance.state(at(second), ProxyKind::Envoy)), [None, state], "{calls:?}");
         }

@@ -120,7 +120,7 @@ fn allowed_share(breakers: &dyn Breakers, now: MonoTime, caller: Caller, service
             Rate::of(PROBE_CANDIDATES * 1_000, u64::from(deciding.breaker.wanted(now)).max(PROBE_CANDIDATES * 1_000))
                 .unwrap_or(Rate::ALL)
         }
-        (None, Ok(Admission::WouldRefuse) | Err(_)) => Rate::percent(0),
+        (None, Ok(Admission::WouldReject) | Err(_)) => Rate::percent(0),
     };
     share.rest().times(outlook.enforced).rest()
 }

@@ -1,6 +1,6 @@
 //! Tells a proxy that polls what to do with the next calls to a service or instance.
 
-use super::values::{Guidance, ProxyId, ProxyKind, ProxyRefusal};
+use super::values::{Guidance, ProxyId, ProxyKind, ProxyRejection};
 use super::{ProxyHandler, has_overdue_limit, is_unaffected, top};
 use crate::backlog::CallSource;
 use crate::breaker::state::StateKind;
@@ -54,7 +54,7 @@ impl ProxyHandler<'_> {
             let trial = self.proxies.stalls.trial_share(now, proxy, name, is_due).unwrap_or(Rate::ALL);
             share = share.min(trial.rest().times(outlook.enforced).rest());
         }
-        let refusal = refused.map(|refused| ProxyRefusal {
+        let rejection = refused.map(|refused| ProxyRejection {
             reason: self.breakers.services().explain(&refused),
             retry_after: refused.refusal.retry_after,
         });
@@ -66,11 +66,11 @@ impl ProxyHandler<'_> {
             spread: Rate::percent(0),
             enforced: outlook.enforced,
             is_limited,
-            refusal,
+            rejection,
         };
         let views = levels(service).filter_map(|name| services.view(name));
         let mut tripped = views.filter(|view| view.state() != StateKind::Closed).peekable();
-        if guidance.refusal.is_none()
+        if guidance.rejection.is_none()
             && tripped.peek().is_some()
             && tripped.all(|view| is_unaffected(now, caller, view))
         {

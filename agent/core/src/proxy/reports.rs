@@ -56,7 +56,7 @@ impl ProxyHandler<'_> {
                 let (mut call, mut name) = (calls.call, calls.target.name());
                 let mut left = calls.calls.min(IDENTICAL_MAX);
                 let view = handler.breakers.services().view(name.as_str()).filter(|_| has_no_instance);
-                if let Some(is_probed) = view.filter(|view| is_out(view)).map(|view| !refuses(now, view)) {
+                if let Some(is_probed) = view.filter(|view| is_out(view)).map(|view| !rejects_all(now, view)) {
                     // The instance takes the probes that are due. The service takes the rest, so that it can open.
                     call.is_balanced = *name != calls.target.service;
                     if is_probed && !lacked_permit {
@@ -221,7 +221,7 @@ impl ProxyHandler<'_> {
         }
         let began = now.before(calls.call.duration.unwrap_or_default());
         let is_bound = proxy.kind != ProxyKind::HaProxy || self.is_checked(now, &top(service.clone()));
-        let is_refused = is_bound && was_long_refused(self.breakers, now, began, proxy.caller(), service);
+        let is_refused = is_bound && was_long_rejected(self.breakers, now, began, proxy.caller(), service);
         self.proxies.compliance(proxy).called(now, service, began, is_refused);
     }
 }
@@ -232,7 +232,7 @@ fn state_of(breakers: &dyn Breakers, now: MonoTime, service: &str) -> Option<Sta
 }
 
 /// Whether all calls to a service had been refused long enough for every proxy to know when a call `began`.
-fn was_long_refused(
+fn was_long_rejected(
     breakers: &dyn Breakers,
     now: MonoTime,
     began: MonoTime,
@@ -240,7 +240,7 @@ fn was_long_refused(
     service: &ServiceName,
 ) -> bool {
     breakers.services().view(service.as_str()).is_some_and(|view| {
-        refuses(now, view)
+        rejects_all(now, view)
             && began.since(view.breaker.since()) >= KNOWN_AFTER
             && view.breaker.policy().enforce == Rate::ALL
             && !is_unaffected(now, caller, view)
@@ -262,9 +262,9 @@ fn is_out(view: &Service) -> bool {
 }
 
 /// Whether the service refuses every call.
-fn refuses(now: MonoTime, view: &Service) -> bool {
+fn rejects_all(now: MonoTime, view: &Service) -> bool {
     match view.state() {
-        StateKind::Open => view.breaker.state().refuses_until().is_some_and(|until| until > now),
+        StateKind::Open => view.breaker.state().open_until().is_some_and(|until| until > now),
         StateKind::ForcedOpen => true,
         StateKind::Closed | StateKind::HalfOpen | StateKind::Ramping => false,
         StateKind::Disabled | StateKind::MetricsOnly => false,

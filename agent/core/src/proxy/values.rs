@@ -37,7 +37,7 @@ pub type Gates = BTreeMap<ServiceName, Rate>;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ProxyVerdict {
     Allowed { permit: Option<u64> },
-    Refused { retry_after: Option<Duration> },
+    Rejected { retry_after: Option<Duration> },
 }
 
 /// What a proxy should do with calls to a service.
@@ -58,12 +58,12 @@ pub struct Guidance {
     /// Whether overdue calls or an overload limit this proxy's calls, so that they need not return in small steps.
     pub is_limited: bool,
     /// Why the next call would be refused, if it would be.
-    pub refusal: Option<ProxyRefusal>,
+    pub rejection: Option<ProxyRejection>,
 }
 
 /// Why calls are refused.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ProxyRefusal {
+pub struct ProxyRejection {
     pub reason: String,
     /// The time until calls may be retried, if known.
     pub retry_after: Option<Duration>,

@@ -169,7 +169,7 @@ impl ProxyHandler<'_> {
         }
         match self.breakers.acquire(now, proxy, service.as_str(), ShareApplied::ByProxy) {
             ProxyVerdict::Allowed { permit } => permit,
-            ProxyVerdict::Refused { .. } => None,
+            ProxyVerdict::Rejected { .. } => None,
         }
     }
 }

@@ -240,7 +240,7 @@ impl Ramp {
 
     /// Records a call that was late for a reason other than a queue.
     fn disregard(&mut self, now: MonoTime, held: Duration) {
-        if !self.start.guards.late_returns {
+        if !self.start.switches.late_returns {
             return;
         }
         let was_counted = self.out.late_returns.grace(now).is_zero();
@@ -256,7 +256,7 @@ impl Ramp {
     /// Returns the recent local delays and failures, including calls in flight.
     pub fn seen(&self, now: MonoTime) -> Delays {
         let ended = self.recent.left(now.count_of(BUCKET)).iter().fold(Delays::default(), |sum, seen| sum + *seen);
-        if self.start.guards.early_signal && self.drain.is_none() {
+        if self.start.switches.early_signal && self.drain.is_none() {
             ended + self.out.so_far(now, self.unloaded.time(), self.drained_at)
         } else {
             ended
@@ -438,7 +438,7 @@ impl Ramp {
 
     /// Whether the reports of peers are ignored.
     fn is_apart(&self) -> bool {
-        self.start.guards.own_probes && self.own_delays.contradict_peers()
+        self.start.switches.own_probes && self.own_delays.contradict_peers()
     }
 
     /// Whether the ramp is in its first stages, before any overload.

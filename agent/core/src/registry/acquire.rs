@@ -257,7 +257,7 @@ impl Registry {
             if refusing[level] || service.exempts(context.caller) {
                 continue;
             }
-            if service.opening().is_some() {
+            if service.cluster_trip().is_some() {
                 is_probe = true;
                 let is_extra = service.round.has_room(context.now) || request.continues(level, service);
                 grants[level] = self.take_part(context, *slot, |part| part.grant_probe(is_extra));
@@ -274,7 +274,7 @@ impl Registry {
             path.compare_with_siblings(&mut self.services, context.now);
         }
         let slot = path.slots()[0];
-        let refused = how == Admission::WouldRefuse;
+        let refused = how == Admission::WouldReject;
         let is_unenforced = refused && (refusing.contains(&true) || !self.is_only_rate_limited(path));
         self.update_backlogs(context.now, path, context.caller, |backlog, child, _| {
             backlog.record_source(context.now, ask.source);
@@ -282,7 +282,7 @@ impl Registry {
         });
         let service = self.services.at_mut(slot);
         service.totals.granted += 1;
-        service.totals.would_refuse += u64::from(refused);
+        service.totals.would_reject += u64::from(refused);
         // A probe that hangs must not hide a recovery. The limit on overdue calls paces those that follow it.
         let frees_slot = is_probe
             && ask.holder.is_connected()

@@ -86,7 +86,7 @@ impl Registry {
 
     /// Replaces the cluster settings. The guards stay as they are.
     pub fn set_cluster_settings(&mut self, settings: ClusterSettings) {
-        self.cluster.settings = ClusterSettings { guards: self.cluster.settings.guards, ..settings };
+        self.cluster.settings = ClusterSettings { switches: self.cluster.settings.switches, ..settings };
     }
 
     /// Applies the current policies to the services in a range of slots. Returns how many windows were reset because
@@ -148,7 +148,7 @@ impl Registry {
             let Ok(Some(slot)) = self.resolve(context, theirs.name.as_str()) else { continue };
             let service = self.services.at_mut(slot);
             service.breaker = theirs.breaker.clone();
-            if theirs.opening().is_some() {
+            if theirs.cluster_trip().is_some() {
                 // Only the real registry takes part in that opening.
                 service.breaker.forget_all(context.now);
             }

@@ -27,14 +27,14 @@ impl Registry {
         }
         self.propagate(context, slot, notice);
         if stands {
-            self.alert(context, slot, Urgency::Opening);
+            self.alert(context, slot, Urgency::Trip);
         }
     }
 
     /// Emits the notice, and updates the service's ancestors, deadline and outlook.
     #[inline(never)]
     pub(super) fn propagate(&mut self, context: &mut Context<'_>, slot: SlotId, notice: Option<Notice>) {
-        if let Some(change) = notice.as_ref().and_then(Notice::opening) {
+        if let Some(change) = notice.as_ref().and_then(Notice::trip) {
             self.services.withdraw(context.now, slot);
             if change.from == StateKind::Closed {
                 self.services.at_mut(slot).remember_calls(context.now);

@@ -24,14 +24,14 @@ impl Registry {
         if let Some(slot) = self.services.find(peer_report.digest.service.as_str()).filter(|_| news) {
             self.take_part(context, slot, |part| part.learn(peer_report));
             self.probe_after_peers(context, slot);
-            let FailureDigest { spans, flags, stay, ramp, .. } = &peer_report.digest;
+            let FailureDigest { spans, flags, participation, ramp, .. } = &peer_report.digest;
             if flags.overdue || flags.overloaded && self.services.at(slot).breaker.ramp().is_none() {
                 self.schedule_review(slot, context.now + REVIEW_AFTER);
             }
-            if ramp.is_some() && !flags.standing {
+            if ramp.is_some() && !flags.tripped {
                 // Ramp reports are frequent and not urgent.
                 self.cluster.judge_soon(context.now, slot);
-            } else if flags.standing || stay.is_some() || spans[SPANS - 1].failed > 0 {
+            } else if flags.tripped || participation.is_some() || spans[SPANS - 1].failed > 0 {
                 self.consider(context, slot);
             }
         }

@@ -31,7 +31,7 @@ impl Registry {
                 self.services.at_mut(slot).breaker.extend_open(context.now);
                 None
             }
-            State::Open { .. } | State::HalfOpen { .. } | State::ClusterOpening { .. } | State::Ramping(_) => return,
+            State::Open { .. } | State::HalfOpen { .. } | State::ClusterTrip { .. } | State::Ramping(_) => return,
             State::ForcedOpen(_) | State::Disabled(_) | State::MetricsOnly { .. } => return,
         };
         self.own_change(context, slot, notice);
@@ -44,8 +44,8 @@ impl Registry {
         let service = self.services.at_mut(slot);
         let is_wanted = service.is_wanted(context.now);
         service.breaker.end_wait(context.now);
-        if let Some(opening) = service.opening_mut() {
-            opening.probes.end_wait();
+        if let Some(cluster_trip) = service.cluster_trip_mut() {
+            cluster_trip.probes.end_wait();
             self.propagate(context, slot, None);
             self.take_part(context, slot, |part| part.expire());
         } else {

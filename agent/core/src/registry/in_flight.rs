@@ -37,7 +37,7 @@ impl Registry {
         self.update_backlogs(now, path, context.caller, |backlog, _, _| backlog.update_pool(now, update));
         let service = self.services.at_mut(slot);
         service.totals.rejected += u64::from(update.rejected);
-        service.totals.would_refuse += u64::from(update.would_reject);
+        service.totals.would_reject += u64::from(update.would_reject);
         if update.is_full {
             service.last_asked = Some(now);
             self.review_limits(context, slot);
@@ -154,7 +154,7 @@ impl Registry {
             (service.backlogs.limited_since().is_some(), service.backlogs.are_overdue(now));
         let was_by_agent = service.backlogs.is_limited_by_agent();
         let (hosts, peers) = self.cluster.overdue_peers(now, service);
-        if service.breaker.guards.early_trial && hosts < service.backlogs.overdue_peers {
+        if service.breaker.switches.early_trial && hosts < service.backlogs.overdue_peers {
             service.backlogs.all_mut().for_each(Backlog::advance_trial);
         }
         (service.backlogs.overdue_peers, service.backlogs.peers) = (hosts, peers);
@@ -194,7 +194,7 @@ impl Registry {
     fn is_own_delay(&mut self, context: &mut Context<'_>, slot: SlotId, cause: Overload) -> bool {
         let (now, service) = (context.now, self.services.at(slot));
         let Overload::Queue { latency, .. } = cause else { return false };
-        if !service.breaker.guards.own_delay || self.cluster.is_delayed_on_peers(now, service) {
+        if !service.breaker.switches.own_delay || self.cluster.is_delayed_on_peers(now, service) {
             return false;
         }
         if now >= service.backlogs.own_delay_until {

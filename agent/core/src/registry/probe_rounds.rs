@@ -36,7 +36,7 @@ impl Registry {
     /// Ends a call in its rounds. Returns why its failure must not count, if there is a reason.
     #[cold]
     pub(super) fn end_probe(&mut self, now: MonoTime, id: PermitId, permit: &Permit, call: &Call) -> Option<Discount> {
-        let (guards, probe) = (self.cluster.settings.guards, id.as_u64());
+        let (guards, probe) = (self.cluster.settings.switches, id.as_u64());
         let (took, patience) = (now.since(permit.since), self.services.at(permit.service).answer_times.patience());
         let discount = Discount::of_recovery(&mut self.services, now, probe, permit, call);
         if discount == Some(Discount::Remnant) {

@@ -277,7 +277,7 @@ impl Registry {
                 }
             }
             service.breaker.note_retry_after(context.now, call, context.rng);
-            if call.retry_after.is_some() && service.opening().is_some() {
+            if call.retry_after.is_some() && service.cluster_trip().is_some() {
                 self.propagate(context, *slot, None);
             }
         }
@@ -289,7 +289,7 @@ impl Registry {
     fn note_unenforced(&mut self, now: MonoTime, path: Path, call: &Call, calls: u32) -> bool {
         let is_unenforced = calls > 0 && state::was_unenforced(&self.services, path, now, call);
         if is_unenforced {
-            self.services.at_mut(path.slots()[0]).totals.would_refuse += u64::from(calls);
+            self.services.at_mut(path.slots()[0]).totals.would_reject += u64::from(calls);
         }
         is_unenforced
     }
@@ -347,7 +347,7 @@ impl Registry {
         if let Some(Grant::Probe(serial)) = grant {
             let fate = self.take_part(context, slot, |part| part.settle_probe(serial, judged));
             let service = self.services.at_mut(slot);
-            if let (Disposition::Probe(sample), Some(_)) = (fate, service.opening()) {
+            if let (Disposition::Probe(sample), Some(_)) = (fate, service.cluster_trip()) {
                 service.evidence.record_unjudged(context.now, sample, 1);
                 service.breaker.note_probe(context.now, sample);
             }
@@ -377,7 +377,7 @@ impl Registry {
         if notice.is_none() && self.services.at(slot).breaker.would_trip.is_some() {
             notice = self.services.trip_unless_child_to_blame(context, slot);
         }
-        let opens = notice.as_ref().and_then(Notice::opening).is_some();
+        let opens = notice.as_ref().and_then(Notice::trip).is_some();
         let was_failing = self.services.at(slot).evidence.row > 0;
         let testified = match fate {
             Disposition::InWindow(sample) | Disposition::Probe(sample) => {

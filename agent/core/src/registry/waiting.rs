@@ -14,7 +14,7 @@ impl Registry {
         let service = self.services.at_mut(slot);
         service.totals.rejected += u64::from(rejected);
         if let Some(waiters) =
-            service.waiters.as_mut().filter(|_| class == WaitClass::Job && service.breaker.guards.job_pace)
+            service.waiters.as_mut().filter(|_| class == WaitClass::Job && service.breaker.switches.job_pace)
         {
             waiters.pace.note_job(context.now, &service.totals);
         }

@@ -201,7 +201,7 @@ impl Service {
             is_held_to_quota: self.breaker.ramp().is_some_and(Ramp::is_throttled),
             tolerated: self.breaker.tolerated_timeouts(),
             peers: self.backlogs.peers,
-            guards: self.breaker.guards,
+            switches: self.breaker.switches,
         }
     }
 

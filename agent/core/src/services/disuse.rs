@@ -41,7 +41,7 @@ impl Service {
         if now.since(self.last_active()) < UNUSED_AFTER {
             return None;
         }
-        let has_waited = self.opening().is_some() || self.is_unused_for(now, self.breaker.last_wait());
+        let has_waited = self.cluster_trip().is_some() || self.is_unused_for(now, self.breaker.last_wait());
         match (elsewhere, self.has_failed_here()) {
             (Elsewhere::Healthy, true) if has_waited && self.is_wait_over(now) => Some(Reason::RecoveredElsewhere),
             (Elsewhere::Healthy, false) => Some(Reason::RecoveredElsewhere),
@@ -57,7 +57,7 @@ impl Service {
 
     /// Whether the next call may be a probe.
     pub fn is_wait_over(&self, now: MonoTime) -> bool {
-        self.breaker.state().refuses_until().is_none_or(|until| until <= now)
+        self.breaker.state().open_until().is_none_or(|until| until <= now)
     }
 
     /// Records that it was restored after waiting this long for a probe. Services that were saved long ago expire over
@@ -86,10 +86,10 @@ impl Service {
 
     /// Whether this host's own calls are among the reasons why it is open.
     fn has_failed_here(&self) -> bool {
-        match (self.opening(), self.breaker.reason()) {
-            (Some(opening), _) => !opening.entering.on_hearsay,
+        match (self.cluster_trip(), self.breaker.reason()) {
+            (Some(cluster_trip), _) => !cluster_trip.entering.on_peer_reports,
             (None, Some(Reason::ChecksFail { .. })) => false,
-            (None, Some(Reason::Before(_))) => self.breaker.openings() > 0,
+            (None, Some(Reason::Before(_))) => self.breaker.trips() > 0,
             (None, _) => !self.breaker.is_untried_after_override(),
         }
     }

@@ -5,7 +5,7 @@
 //! nothing about the service as it is now: a service called once a minute would otherwise be opened again by the same
 //! failures.
 
-use super::opening::Opening;
+use super::cluster_trip::ClusterTrip;
 use crate::breaker::Breaker;
 use crate::breaker::state::StateKind;
 use crate::calls::counts::Sample;
@@ -20,13 +20,13 @@ pub struct OwnEvidence {
     unjudged: Option<Box<OwnSpans>>,
     pub row: u32,
     /// Whether the breaker is open on failures of the service: not by an operator's doing, slowness, or the host's own fault.
-    pub standing: bool,
+    pub tripped: bool,
     /// Its stay in an opening, if it is in one or has lately left one.
-    pub opening: Option<Box<Opening>>,
+    pub cluster_trip: Option<Box<ClusterTrip>>,
     /// Whether this host's last probe in the opening that it has left succeeded.
     pub left_after_success: bool,
     /// The consecutive openings in which this host had demand, but no failure of its own.
-    pub openings_without_failure: u32,
+    pub trips_without_failure: u32,
     /// Since when the pooled calls have met the trip condition, for policies with `sustained`.
     pub tripping_since: Option<MonoTime>,
     /// When the last failure alert was sent.
@@ -64,18 +64,18 @@ impl OwnEvidence {
     /// Updates the evidence after a local transition of the breaker.
     pub fn follow(&mut self, now: MonoTime, breaker: &Breaker) {
         match breaker.state().kind() {
-            StateKind::Open => self.standing = self.stands(now, breaker),
+            StateKind::Open => self.tripped = self.stands(now, breaker),
             StateKind::Closed | StateKind::Ramping => self.forget(),
             // HalfOpen keeps the `standing` of the trip before it.
             StateKind::HalfOpen => {}
-            StateKind::ForcedOpen | StateKind::Disabled | StateKind::MetricsOnly => self.standing = false,
+            StateKind::ForcedOpen | StateKind::Disabled | StateKind::MetricsOnly => self.tripped = false,
         }
     }
 
     /// Whether this host has repeatedly rejected calls for failures that it did not have. Once is normal, because an
     /// opening protects most hosts before they fail.
     pub fn has_followed_needlessly(&self) -> bool {
-        self.openings_without_failure >= 2
+        self.trips_without_failure >= 2
     }
 
     /// Clears the report.
@@ -85,23 +85,23 @@ impl OwnEvidence {
         self.row = 0;
         self.left_after_success = false;
         self.tripping_since = None;
-        self.standing = false;
+        self.tripped = false;
     }
 
     /// Whether the breaker is Open on the service's failures, or was when it entered an opening that is still Open, so
     /// that peers judge by the same evidence. It ends with HalfOpen, so that old evidence cannot reopen the service;
     /// a failed early probe renews it.
-    pub fn is_standing(&self, breaker: &Breaker) -> bool {
-        self.standing && breaker.is_failing()
+    pub fn is_tripped(&self, breaker: &Breaker) -> bool {
+        self.tripped && breaker.is_failing()
     }
 
     fn stands(&self, now: MonoTime, breaker: &Breaker) -> bool {
         let failures = match breaker.reason().map(Reason::condition) {
             Some(Reason::ConsecutiveFailures { .. } | Reason::Count { .. } | Reason::Unusual { .. }) => true,
             Some(Reason::Rate { of: RateOf::Failures | RateOf::Timeouts | RateOf::Kind(_), .. }) => true,
-            Some(Reason::ClusterHastened { .. } | Reason::FleetHastened { is_opening: false, .. }) => true,
+            Some(Reason::ClusterHastened { .. } | Reason::FleetHastened { is_cluster_trip: false, .. }) => true,
             // It reopens for the reason it had before.
-            Some(Reason::ProbeFailed | Reason::ProbeLeaseOver | Reason::MaxWaitOver) => return self.standing,
+            Some(Reason::ProbeFailed | Reason::ProbeLeaseOver | Reason::MaxWaitOver) => return self.tripped,
             _ => false,
         };
         let own_fault = breaker.tally(now).counts().host_faults;

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::service::Service;
-use super::{OpeningView, Rejected, Services, SlotId, Unserved};
+use super::{ClusterTripView, Rejected, Services, SlotId, Unserved};
 use crate::baseline::UsualLatency;
 use crate::calls::durations::Durations;
 use crate::latency::Exceeded;
@@ -76,9 +76,9 @@ impl Services {
     }
 
     /// The opening that refuses or probes a service; `None` if this host or an operator decides alone.
-    pub fn opening_view(&self, now: MonoTime, name: &str) -> Option<OpeningView> {
+    pub fn cluster_trip_view(&self, now: MonoTime, name: &str) -> Option<ClusterTripView> {
         let service = self.view(name)?;
-        service.opening().map(|opening| opening.view(now, &service.breaker))
+        service.cluster_trip().map(|cluster_trip| cluster_trip.view(now, &service.breaker))
     }
 
     /// The slot of a service or of its nearest tracked ancestor.

@@ -8,8 +8,8 @@ use rand_core::Rng;
 use super::Context;
 use super::SlotId;
 use super::backlogs::Backlogs;
+use super::cluster_trip::ClusterTrip;
 use super::inheritance::RecursiveOverride;
-use super::opening::Opening;
 use super::own_report::OwnEvidence;
 use super::users::{Caller, Users};
 use super::waiters::Waiters;
@@ -200,21 +200,21 @@ impl Service {
     }
 
     #[inline]
-    pub fn opening(&self) -> Option<&Opening> {
-        self.is_together().then_some(self.evidence.opening.as_deref()).flatten()
+    pub fn cluster_trip(&self) -> Option<&ClusterTrip> {
+        self.is_together().then_some(self.evidence.cluster_trip.as_deref()).flatten()
     }
 
     /// The opening to report: the one it is in, or has just left.
-    pub fn reported_opening(&self) -> Option<&Opening> {
-        self.evidence.opening.as_deref().filter(|opening| opening.is_closed() || self.is_together())
+    pub fn reported_cluster_trip(&self) -> Option<&ClusterTrip> {
+        self.evidence.cluster_trip.as_deref().filter(|cluster_trip| cluster_trip.is_closed() || self.is_together())
     }
 
-    pub fn opening_mut(&mut self) -> Option<&mut Opening> {
-        self.is_together().then_some(self.evidence.opening.as_deref_mut()).flatten()
+    pub fn cluster_trip_mut(&mut self) -> Option<&mut ClusterTrip> {
+        self.is_together().then_some(self.evidence.cluster_trip.as_deref_mut()).flatten()
     }
 
     fn is_together(&self) -> bool {
-        matches!(self.breaker.state(), State::ClusterOpening { .. })
+        matches!(self.breaker.state(), State::ClusterTrip { .. })
     }
 
     /// Whether it is Open, HalfOpen or Ramping outside a cluster opening.
@@ -239,7 +239,7 @@ impl Service {
     }
 
     /// Whether an operator lets all of its calls through.
-    pub fn never_refuses(&self) -> bool {
+    pub fn never_rejects(&self) -> bool {
         matches!(self.state(), StateKind::Disabled | StateKind::MetricsOnly)
     }
 
@@ -269,7 +269,7 @@ impl Service {
         let allows_all = match self.breaker.state() {
             State::Closed | State::Disabled(_) | State::MetricsOnly { .. } => true,
             State::Ramping(ramp) => ramp.allowed_share() == Rate::ALL,
-            State::Open { .. } | State::HalfOpen { .. } | State::ClusterOpening { .. } | State::ForcedOpen(_) => false,
+            State::Open { .. } | State::HalfOpen { .. } | State::ClusterTrip { .. } | State::ForcedOpen(_) => false,
         };
         allows_all && self.breaker.degradation(now).is_none() && !(self.may_limit() && self.backlogs.limits(caller))
     }
@@ -287,9 +287,9 @@ impl Service {
             self.evidence.follow(now, &self.breaker);
         }
         if self.users.has_opened_for_one() {
-            self.evidence.standing = false;
+            self.evidence.tripped = false;
         }
-        change.to == StateKind::Open && self.evidence.standing
+        change.to == StateKind::Open && self.evidence.tripped
     }
 
     /// Saves what a ramp needs to know of the calls before a trip, because the outage may outlast their statistics.
@@ -328,14 +328,14 @@ impl Service {
 
     /// When reporting a closed opening stops. It never stops during the ramp, which a new caller may need to adopt.
     pub fn reported_until(&self) -> Option<MonoTime> {
-        let opening = self.evidence.opening.as_ref()?;
-        opening.reported_until().filter(|_| self.breaker.ramp().is_none())
+        let cluster_trip = self.evidence.cluster_trip.as_ref()?;
+        cluster_trip.reported_until().filter(|_| self.breaker.ramp().is_none())
     }
 
     /// The next time at which its breaker or its opening changes without a call.
     pub fn deadline(&self, now: MonoTime, ends: OpenEnds) -> Option<MonoTime> {
         let is_timed = ends == OpenEnds::InTime;
-        let open_until = self.breaker.state().refuses_until().filter(|_| self.state() == StateKind::Open);
+        let open_until = self.breaker.state().open_until().filter(|_| self.state() == StateKind::Open);
         let next_probe = self.probe_wait.and_then(|wait| wait.until);
         let retry_at = self.breaker.retry_at(now).filter(|_| self.is_together());
         let timed = [open_until, next_probe, retry_at]

@@ -43,7 +43,7 @@ fn kept(now: MonoTime, service: &Service) -> Option<Snapshot> {
         }
         None if state == StateKind::Closed => SnapshotState::Closed,
         None => {
-            let until = breaker.state().refuses_until();
+            let until = breaker.state().open_until();
             SnapshotState::Away { left: until.map_or(Duration::ZERO, |until| until.since(now)) }
         }
     };
@@ -55,7 +55,7 @@ fn kept(now: MonoTime, service: &Service) -> Option<Snapshot> {
         service: service.name.clone(),
         state,
         reason: breaker.cause().or(breaker.reason()).map(|reason| Arc::from(reason.to_string())),
-        openings: breaker.openings(),
+        trips: breaker.trips(),
         row: if is_shared { 0 } else { breaker.row(now) },
         window: if is_shared { Counts::default() } else { *breaker.tally(now).counts() },
         totals: service.totals,

@@ -56,7 +56,7 @@ struct User {
     caller: Caller,
     /// Counts this user's calls while they are admitted.
     breaker: Breaker,
-    since_opening: UserHealth,
+    since_trip: UserHealth,
 }
 
 /// What is known of a user's calls since the service opened.
@@ -66,7 +66,7 @@ enum UserHealth {
     /// A call succeeded.
     Well,
     /// The calls fail, so the user is refused.
-    Refused,
+    Rejected,
 }
 
 impl Users {
@@ -80,15 +80,15 @@ impl Users {
     fn register_another(&mut self, now: MonoTime, caller: Caller, breaker: &Breaker) -> bool {
         if let Some(only) = self.only.take() {
             // All calls so far came from this user.
-            let since_opening = if self.has_opened { UserHealth::Refused } else { UserHealth::Unknown };
-            self.each.push(User { caller: only, breaker: breaker.split(now), since_opening });
+            let since_trip = if self.has_opened { UserHealth::Rejected } else { UserHealth::Unknown };
+            self.each.push(User { caller: only, breaker: breaker.split(now), since_trip });
         } else if self.each.is_empty() {
             self.only = Some(caller);
             return false;
         }
         let is_new = self.each.len() < USERS_MAX && self.each.iter().all(|user| user.caller != caller);
         if is_new {
-            self.each.push(User { caller, breaker: breaker.sibling(now), since_opening: UserHealth::Unknown });
+            self.each.push(User { caller, breaker: breaker.sibling(now), since_trip: UserHealth::Unknown });
         }
         is_new
     }
@@ -111,13 +111,13 @@ impl Users {
             && caller != Caller::Nobody
             && match self.each.is_empty() {
                 true => self.only != Some(caller),
-                false => self.find(caller).is_none_or(|index| self.each[index].since_opening != UserHealth::Refused),
+                false => self.find(caller).is_none_or(|index| self.each[index].since_trip != UserHealth::Rejected),
             }
     }
 
     /// Whether any known user is exempt.
     pub fn exempts_any(&self) -> bool {
-        self.has_opened && self.each.iter().any(|user| user.since_opening != UserHealth::Refused)
+        self.has_opened && self.each.iter().any(|user| user.since_trip != UserHealth::Rejected)
     }
 
     /// Whether the service has opened for one user's calls alone.
@@ -141,7 +141,7 @@ impl Users {
             change.reason,
             Reason::Operator(_)
                 | Reason::ClusterHastened { .. }
-                | Reason::FleetHastened { is_opening: false, .. }
+                | Reason::FleetHastened { is_cluster_trip: false, .. }
                 | Reason::ChecksFail { .. }
         );
         match change.to {
@@ -157,12 +157,12 @@ impl Users {
         self.has_opened = self.only.is_some() || !self.each.is_empty();
         for user in &mut self.each {
             if from == StateKind::Closed && user.breaker.works_in_part(now) {
-                user.since_opening = UserHealth::Well;
+                user.since_trip = UserHealth::Well;
             } else if from == StateKind::Closed {
-                user.since_opening = if user.fails(now) { UserHealth::Refused } else { UserHealth::Unknown };
+                user.since_trip = if user.fails(now) { UserHealth::Rejected } else { UserHealth::Unknown };
             } else if user.caller == by {
-                user.since_opening = UserHealth::Refused;
-            } else if by != Caller::Nobody && user.since_opening == UserHealth::Refused {
+                user.since_trip = UserHealth::Rejected;
+            } else if by != Caller::Nobody && user.since_trip == UserHealth::Rejected {
                 // A failed probe is evidence only for its own user. The service may work for the others by now.
                 user.begin_anew(now);
             }
@@ -204,10 +204,10 @@ impl User {
             Some(Notice::Changed(change)) if change.to == StateKind::Open => Some(change.reason),
             _ => None,
         };
-        self.since_opening = match self.since_opening {
-            _ if trips.is_some() => UserHealth::Refused,
+        self.since_trip = match self.since_trip {
+            _ if trips.is_some() => UserHealth::Rejected,
             UserHealth::Unknown if !sample.is_failure() => UserHealth::Well,
-            UserHealth::Unknown if self.row() >= ROW_SURE => UserHealth::Refused,
+            UserHealth::Unknown if self.row() >= ROW_SURE => UserHealth::Rejected,
             known => known,
         };
         trips
@@ -226,7 +226,7 @@ impl User {
 
     fn begin_anew(&mut self, now: MonoTime) {
         self.breaker.forget_all(now);
-        self.since_opening = UserHealth::Unknown;
+        self.since_trip = UserHealth::Unknown;
     }
 }
 

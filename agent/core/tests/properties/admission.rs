@@ -13,7 +13,7 @@ use breaker_core::reason::Reason;
 use breaker_core::registry::{Answer, Ask};
 
 use crate::support::dice::Dice;
-use crate::support::{CLIENT, S, Stand, local_override};
+use crate::support::{CLIENT, Fixture, S, local_override};
 
 const NAMES: [&str; 3] = ["a", "a/b", "a/b/c"];
 
@@ -21,10 +21,10 @@ fn pick<T: Copy>(dice: &mut Dice, values: &[T]) -> T {
     values[dice.below(values.len() as u64) as usize]
 }
 
-fn mixed_policies(dice: &mut Dice) -> Stand {
-    NAMES.iter().fold(Stand::new(Policy::default()), |stand, name| {
+fn mixed_policies(dice: &mut Dice) -> Fixture {
+    NAMES.iter().fold(Fixture::new(Policy::default()), |fixture, name| {
         let enforce = Rate::percent(pick(dice, &[100, 100, 100, 33, 0]));
-        stand.policy_for(
+        fixture.policy_for(
             name,
             Policy { enforce, max_concurrent: pick(dice, &[None, None, None, Some(5)]), ..Policy::default() },
         )
@@ -37,18 +37,18 @@ fn the_outlook_never_allows_a_call_that_a_limit_rejects() {
     let mut codes = BTreeSet::new();
     for seed in 0..24 {
         let dice = &mut Dice::new(seed);
-        let (mut stand, mut in_flight) = (mixed_policies(dice), Vec::new());
+        let (mut fixture, mut in_flight) = (mixed_policies(dice), Vec::new());
         let trouble = pick(dice, &[(Outcome::Failure, 5), (Outcome::Timeout, 7_000), (Outcome::Throttled, 5)]);
         for step in 0..1_200 {
-            let (now, service) = (stand.wait_ms(dice.below(40)).now, pick(dice, &NAMES));
+            let (now, service) = (fixture.wait_ms(dice.below(40)).now, pick(dice, &NAMES));
             if dice.below(400) == 0 {
                 let action = pick(dice, &[Action::ForceOpen, Action::Disable, Action::MetricsOnly]);
-                stand.operate(service, action(local_override(Some(now + Duration::from_secs(1)))));
+                fixture.operate(service, action(local_override(Some(now + Duration::from_secs(1)))));
             }
             let wait = Wait { class: pick(dice, &[WaitClass::Immediate, WaitClass::Job]), since: now };
             let source = CallSource { can_wait: true, wait, ..CallSource::default() };
             let ask = Ask { service, holder: CLIENT, timeout: None, is_picked: false, source };
-            match stand.context(|registry, context| registry.acquire(context, ask)).unwrap() {
+            match fixture.context(|registry, context| registry.acquire(context, ask)).unwrap() {
                 Answer::Granted(granted) => {
                     let (outcome, ms) = if (400..800).contains(&step) { trouble } else { (Outcome::Success, 20) };
                     let took = Duration::from_millis(ms);
@@ -56,7 +56,7 @@ fn the_outlook_never_allows_a_call_that_a_limit_rejects() {
                 }
                 // The one exception: a turn can outlast the limit that made permits scarce.
                 Answer::Rejected(rejected) if rejected.refusal.reason != Reason::WaitingTurn => {
-                    let services = stand.registry.services();
+                    let services = fixture.registry.services();
                     let outlook = services.outlook(now, services.find(service).unwrap()).unwrap();
                     assert!(outlook.needs_permit || outlook.share < Rate::ALL, "seed {seed}: {rejected:?}");
                     codes.insert(rejected.refusal.reason.code());
@@ -64,7 +64,7 @@ fn the_outlook_never_allows_a_call_that_a_limit_rejects() {
                 Answer::Rejected(_) | Answer::Untracked => {}
             }
             for (_, permit, call) in in_flight.extract_if(.., |(end, ..)| *end <= now) {
-                stand.report_call(permit, &call).unwrap();
+                fixture.report_call(permit, &call).unwrap();
             }
         }
     }
@@ -75,8 +75,8 @@ fn the_outlook_never_allows_a_call_that_a_limit_rejects() {
 
 #[test]
 fn a_query_shows_that_only_shadow_mode_lifts_max_concurrent() {
-    let mut stand = Stand::new(Policy { enforce: Rate::percent(0), max_concurrent: Some(1), ..Policy::default() });
-    stand.permit(S);
-    let answer = stand.context(|registry, context| registry.query(context.now, context.caller, S, context.policies));
-    assert_eq!(answer, Ok(Ok(Admission::WouldRefuse)));
+    let mut fixture = Fixture::new(Policy { enforce: Rate::percent(0), max_concurrent: Some(1), ..Policy::default() });
+    fixture.permit(S);
+    let answer = fixture.context(|registry, context| registry.query(context.now, context.caller, S, context.policies));
+    assert_eq!(answer, Ok(Ok(Admission::WouldReject)));
 }

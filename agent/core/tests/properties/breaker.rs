@@ -17,10 +17,10 @@ use proptest::prelude::*;
 
 use crate::model::{DETACHED, Disposition, Model};
 use crate::steps::{Step, any_policy, any_step, call_of};
-use crate::support::{S, Stand, local_override, settings};
+use crate::support::{Fixture, S, local_override, settings};
 
 struct Pair {
-    real: Stand,
+    real: Fixture,
     model: Model,
 }
 
@@ -28,9 +28,9 @@ impl Pair {
     fn new(policy: Policy, open_ends: OpenEnds) -> Self {
         let mut settings = Settings { services_max: 1, permits_max: 10_000, open_ends, ..settings() };
         // The model is the state machine alone. `rules/inconclusive_probes.rs` covers the calls beyond its limit.
-        settings.cluster.guards.fresh_evidence = false;
-        settings.cluster.guards.wrapped_rejections = false;
-        Self { real: Stand::with(policy.clone(), settings), model: Model::new(policy, open_ends) }
+        settings.cluster.switches.fresh_evidence = false;
+        settings.cluster.switches.wrapped_rejections = false;
+        Self { real: Fixture::with(policy.clone(), settings), model: Model::new(policy, open_ends) }
     }
 
     fn ask(&mut self, holder: u64, timeout: Option<Duration>) -> Result<bool, TestCaseError> {
@@ -207,21 +207,21 @@ proptest! {
     #[test]
     fn of_n_refusals_exactly_the_share_is_enforced_rounded_down(ppm in 0_u32..=1_000_000, refusals in 1_u64..500) {
         let share = Rate::from_ppm(ppm).expect("at most all");
-        let mut stand = Stand::new(Policy { enforce: share, ..Policy::default() });
-        stand.operate(S, Action::ForceOpen(local_override(None)));
+        let mut fixture = Fixture::new(Policy { enforce: share, ..Policy::default() });
+        fixture.operate(S, Action::ForceOpen(local_override(None)));
         let mut enforced = 0;
         for n in 1..=refusals {
-            let would_allow = stand.would_allow(S);
-            match stand.ask(S) {
+            let would_allow = fixture.would_allow(S);
+            match fixture.ask(S) {
                 Answer::Rejected(_) => enforced += 1,
-                Answer::Granted(granted) => prop_assert_eq!(granted.how, Admission::WouldRefuse),
+                Answer::Granted(granted) => prop_assert_eq!(granted.how, Admission::WouldReject),
                 Answer::Untracked => panic!("there is room"),
             }
             prop_assert_eq!(enforced, n * u64::from(ppm) / 1_000_000);
             prop_assert_eq!(would_allow, enforced == (n - 1) * u64::from(ppm) / 1_000_000);
         }
-        let totals = stand.registry.services().view(S).expect("tracked").totals;
-        prop_assert_eq!((totals.rejected, totals.would_refuse), (enforced, refusals - enforced));
+        let totals = fixture.registry.services().view(S).expect("tracked").totals;
+        prop_assert_eq!((totals.rejected, totals.would_reject), (enforced, refusals - enforced));
     }
 }
 
@@ -259,10 +259,10 @@ fn who_enters_an_opening_later_is_open_until_the_same_moment_inclusive() {
         let mut breaker = Breaker::new(Arc::new(Policy::default()), MonoTime::START);
         let (been, whole) = (Duration::from_millis(been), Duration::from_secs(2));
         assert!(breaker.join(at(10_000), Reason::Operator(None), been, whole).is_some(), "it was closed");
-        assert_eq!((breaker.since(), breaker.state().refuses_until()), (at(since), Some(at(until))));
+        assert_eq!((breaker.since(), breaker.state().open_until()), (at(since), Some(at(until))));
         assert_eq!(breaker.probe_together(MonoTime::from_nanos(at(until).as_nanos() - 1)), None);
         assert!(breaker.probe_together(at(until)).is_some() && breaker.probe_together(at(until)).is_none());
         assert_eq!((breaker.state().kind(), breaker.since()), (StateKind::HalfOpen, at(until)));
-        assert_eq!(breaker.state().refuses_until(), None);
+        assert_eq!(breaker.state().open_until(), None);
     }
 }

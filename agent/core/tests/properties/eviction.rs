@@ -6,7 +6,7 @@ use breaker_core::registry::{Answer, Settings};
 use breaker_core::services::permits::PermitId;
 use proptest::prelude::*;
 
-use crate::support::{Stand, local_override, settings, three_in_a_row};
+use crate::support::{Fixture, local_override, settings, three_in_a_row};
 
 const NAMES: [&str; 6] = ["a", "b", "c", "d", "e", "f"];
 
@@ -53,8 +53,8 @@ impl Lru {
     }
 }
 
-fn is_idle(stand: &Stand, name: &str) -> bool {
-    let view = stand.registry.services().view(name).expect("it is tracked");
+fn is_idle(fixture: &Fixture, name: &str) -> bool {
+    let view = fixture.registry.services().view(name).expect("it is tracked");
     view.breaker.state().kind() == StateKind::Closed && view.in_flight == 0
 }
 
@@ -66,17 +66,17 @@ proptest! {
         steps in prop::collection::vec(any_step(), 0..150),
     ) {
         let settings = Settings { services_max: limit, permits_max: 1_000, ..settings() };
-        let mut stand = Stand::with(three_in_a_row(), settings);
+        let mut fixture = Fixture::with(three_in_a_row(), settings);
         let mut lru = Lru { names: Vec::new(), limit };
         let mut out: Vec<(&str, PermitId)> = Vec::new();
         let mut untracked = 0;
         for step in steps {
-            let before = stand.clone();
+            let before = fixture.clone();
             let idle = |name: &str| is_idle(&before, name);
             match step {
                 Step::Ask(at) => {
                     let tracked = lru.touch(NAMES[at], idle);
-                    let answer = stand.ask(NAMES[at]);
+                    let answer = fixture.ask(NAMES[at]);
                     prop_assert_eq!(answer == Answer::Untracked, !tracked);
                     untracked += u64::from(!tracked);
                     if let Answer::Granted(granted) = answer {
@@ -86,30 +86,30 @@ proptest! {
                 Step::Report(_) if out.is_empty() => {}
                 Step::Report(at) => {
                     let (name, permit) = out.remove(at.index(out.len()));
-                    if stand.report(permit, Outcome::Failure).is_ok() {
+                    if fixture.report(permit, Outcome::Failure).is_ok() {
                         lru.touch(name, idle);
                     }
                 }
                 Step::Unasked(at) => {
                     untracked += u64::from(!lru.touch(NAMES[at], idle));
-                    stand.report_unasked(NAMES[at], Outcome::Failure);
+                    fixture.report_unasked(NAMES[at], Outcome::Failure);
                 }
                 Step::ForceOpen(at) => {
                     lru.touch(NAMES[at], idle);
-                    stand.operate(NAMES[at], Action::ForceOpen(local_override(None)));
+                    fixture.operate(NAMES[at], Action::ForceOpen(local_override(None)));
                 }
                 Step::ForceClose(at) => {
                     lru.touch(NAMES[at], idle);
-                    stand.operate(NAMES[at], Action::ForceClose(None));
+                    fixture.operate(NAMES[at], Action::ForceClose(None));
                 }
-                Step::Wait => drop(stand.wait_ms(100).advance()),
+                Step::Wait => drop(fixture.wait_ms(100).advance()),
             }
-            let tracked: Vec<_> = stand.registry.services().views_after(None).map(|view| view.name.to_string()).collect();
+            let tracked: Vec<_> = fixture.registry.services().views_after(None).map(|view| view.name.to_string()).collect();
             let mut expected = lru.names.clone();
             expected.sort_unstable();
             prop_assert_eq!(tracked, expected);
-            prop_assert!(stand.registry.services().tracked() <= limit);
-            prop_assert_eq!(stand.registry.untracked(), untracked);
+            prop_assert!(fixture.registry.services().tracked() <= limit);
+            prop_assert_eq!(fixture.registry.untracked(), untracked);
         }
     }
 }
@@ -117,64 +117,64 @@ proptest! {
 // The one evictable service is found among any number of others.
 #[test]
 fn one_idle_service_among_thousands_that_are_held_shut_is_found_at_once() {
-    let mut stand = Stand::with(three_in_a_row(), Settings { services_max: 5_000, ..settings() });
+    let mut fixture = Fixture::with(three_in_a_row(), Settings { services_max: 5_000, ..settings() });
     for number in 0..4_999 {
-        stand.operate(&format!("held-{number}"), Action::ForceOpen(local_override(None)));
+        fixture.operate(&format!("held-{number}"), Action::ForceOpen(local_override(None)));
     }
     for number in 0..100 {
-        assert!(matches!(stand.ask(&format!("idle-{number}")), Answer::Granted(_)));
-        stand.lose(crate::support::CLIENT);
+        assert!(matches!(fixture.ask(&format!("idle-{number}")), Answer::Granted(_)));
+        fixture.lose(crate::support::CLIENT);
     }
-    assert_eq!((stand.registry.services().tracked(), stand.registry.untracked()), (5_000, 0));
+    assert_eq!((fixture.registry.services().tracked(), fixture.registry.untracked()), (5_000, 0));
 }
 
 #[test]
 fn the_limit_is_reached_and_not_passed() {
     for (services_max, tracked) in [(3, 3), (4, 4), (5, 4)] {
-        let mut stand = Stand::with(three_in_a_row(), Settings { services_max, ..settings() });
+        let mut fixture = Fixture::with(three_in_a_row(), Settings { services_max, ..settings() });
         for name in ["a", "b", "c", "d"] {
-            let held = stand.ask(name);
+            let held = fixture.ask(name);
             assert_eq!(held == Answer::Untracked, name == "d" && services_max == 3);
         }
-        assert_eq!(stand.registry.services().tracked(), tracked);
+        assert_eq!(fixture.registry.services().tracked(), tracked);
     }
 }
 
 // A path needs all its ancestors; what was made room for is not what goes next.
 #[test]
 fn a_new_path_never_evicts_its_own_ancestors() {
-    let mut stand = Stand::with(three_in_a_row(), Settings { services_max: 3, ..settings() });
-    stand.call("a/b/c", Outcome::Success);
-    stand.call("x/y/z", Outcome::Success);
-    let names: Vec<_> = stand.registry.services().views_after(None).map(|view| view.name.to_string()).collect();
+    let mut fixture = Fixture::with(three_in_a_row(), Settings { services_max: 3, ..settings() });
+    fixture.call("a/b/c", Outcome::Success);
+    fixture.call("x/y/z", Outcome::Success);
+    let names: Vec<_> = fixture.registry.services().views_after(None).map(|view| view.name.to_string()).collect();
     assert_eq!(names, ["x", "x/y", "x/y/z"]);
-    assert_eq!(stand.ask("a/b/c/d"), Answer::Untracked, "four places are needed, there are three");
+    assert_eq!(fixture.ask("a/b/c/d"), Answer::Untracked, "four places are needed, there are three");
 }
 
 // A name that was evicted and comes back is a new service: nothing from before counts.
 #[test]
 fn a_service_that_comes_back_begins_anew() {
-    let mut stand = Stand::with(three_in_a_row(), Settings { services_max: 1, ..settings() });
-    stand.calls("a", Outcome::Failure, 2).call("b", Outcome::Success);
-    stand.calls("a", Outcome::Failure, 2);
-    assert_eq!((stand.state("a"), stand.counts("a").total), (StateKind::Closed, 2));
+    let mut fixture = Fixture::with(three_in_a_row(), Settings { services_max: 1, ..settings() });
+    fixture.calls("a", Outcome::Failure, 2).call("b", Outcome::Success);
+    fixture.calls("a", Outcome::Failure, 2);
+    assert_eq!((fixture.state("a"), fixture.counts("a").total), (StateKind::Closed, 2));
 }
 
 // Its callers never report: the lease gives the service back.
 #[test]
 fn a_service_whose_permits_nobody_reports_can_go_when_their_leases_are_over() {
-    let mut stand = Stand::with(three_in_a_row(), Settings { services_max: 1, ..settings() });
-    stand.detached("a");
-    assert_eq!(stand.at_ms(29_999).ask("b"), Answer::Untracked);
-    stand.at_ms(30_000).permit("b");
-    assert_eq!((stand.registry.services().tracked(), stand.registry.permits().len()), (1, 1));
+    let mut fixture = Fixture::with(three_in_a_row(), Settings { services_max: 1, ..settings() });
+    fixture.detached("a");
+    assert_eq!(fixture.at_ms(29_999).ask("b"), Answer::Untracked);
+    fixture.at_ms(30_000).permit("b");
+    assert_eq!((fixture.registry.services().tracked(), fixture.registry.permits().len()), (1, 1));
 }
 
 #[test]
 fn a_child_there_was_no_room_for_does_not_keep_its_parent() {
-    let mut stand = Stand::with(three_in_a_row(), Settings { services_max: 2, ..settings() });
-    stand.operate("held", Action::ForceOpen(local_override(None))).call("a", Outcome::Success);
-    assert_eq!(stand.ask("a/b"), Answer::Untracked);
-    stand.permit("c");
-    assert!(stand.registry.services().view("a").is_none());
+    let mut fixture = Fixture::with(three_in_a_row(), Settings { services_max: 2, ..settings() });
+    fixture.operate("held", Action::ForceOpen(local_override(None))).call("a", Outcome::Success);
+    assert_eq!(fixture.ask("a/b"), Answer::Untracked);
+    fixture.permit("c");
+    assert!(fixture.registry.services().view("a").is_none());
 }

@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use breaker_core::calls::spans::{SPANS, Span, Spans, span};
 use breaker_core::cluster::quorum::{Criteria, Witness, judge};
-use breaker_core::guards::Guards;
 use breaker_core::judgement::Judgement;
 use breaker_core::policy::Rate;
+use breaker_core::switches::RuleSwitches;
 use proptest::prelude::*;
 
 /// The owned data behind a witness.
@@ -17,8 +17,8 @@ struct OwnedWitness {
     age: Duration,
     zone: Option<&'static str>,
     rate: u32,
-    standing: bool,
-    in_opening: bool,
+    tripped: bool,
+    in_cluster_trip: bool,
 }
 
 /// Good and failed calls between each span and the one before.
@@ -54,13 +54,13 @@ fn any_witness() -> impl Strategy<Value = OwnedWitness> {
     let zone = prop_oneof![2 => Just(None), 2 => Just(Some("east")), 1 => Just(Some("west"))];
     let flag = || prop::bool::weighted(0.2);
     (any_spans(), age_ms, zone, any_rate(), flag(), flag()).prop_map(
-        |(spans, age_ms, zone, rate, standing, in_opening)| OwnedWitness {
+        |(spans, age_ms, zone, rate, tripped, in_cluster_trip)| OwnedWitness {
             spans,
             age: Duration::from_millis(age_ms),
             zone,
             rate,
-            standing,
-            in_opening,
+            tripped,
+            in_cluster_trip,
         },
     )
 }
@@ -73,18 +73,18 @@ fn any_bar() -> impl Strategy<Value = Criteria> {
         threshold,
         minimum,
         shortest_span,
-        guards: Guards { quorum: on[0], margin: on[1], silence: on[2], first_hand: on[3], ..Guards::ON },
+        switches: RuleSwitches { quorum: on[0], margin: on[1], silence: on[2], first_hand: on[3], ..RuleSwitches::ON },
     })
 }
 
 fn with_quorum(bar: Criteria) -> Criteria {
-    Criteria { guards: Guards { quorum: true, ..bar.guards }, ..bar }
+    Criteria { switches: RuleSwitches { quorum: true, ..bar.switches }, ..bar }
 }
 
 impl OwnedWitness {
     fn witness(&self) -> Witness<'_> {
-        let Self { spans, age, zone, rate, standing, in_opening } = *self;
-        Witness { spans, age, zone, rate, standing, in_opening, myself: false }
+        let Self { spans, age, zone, rate, tripped, in_cluster_trip } = *self;
+        Witness { spans, age, zone, rate, tripped, in_cluster_trip, myself: false }
     }
 }
 
@@ -138,7 +138,7 @@ proptest! {
         bar in any_bar(), told in crowd(10), more in any_witness(),
     ) {
         let old = OwnedWitness { age: span(SPANS - 1), ..more };
-        let silent = OwnedWitness { spans: Spans::default(), standing: false, ..old };
+        let silent = OwnedWitness { spans: Spans::default(), tripped: false, ..old };
         let with = |one: &OwnedWitness| [told.clone(), vec![one.clone()]].concat();
         prop_assert_eq!(judged(&bar, &with(&old)), judged(&bar, &with(&silent)));
         let without_zone = OwnedWitness { rate: 0, zone: told[0].zone, ..old };
@@ -151,7 +151,7 @@ proptest! {
         let loud = loud.index(told.len());
         for (_, told) in told.iter_mut().enumerate().filter(|(index, _)| *index != loud) {
             told.spans.iter_mut().for_each(|span| span.failed = 0);
-            told.standing = false;
+            told.tripped = false;
         }
         prop_assert!(!judged(&with_quorum(bar), &told).trips);
     }
@@ -164,12 +164,12 @@ proptest! {
         outlier in prop::collection::vec((any_steps(), any::<bool>()), 1..12),
     ) {
         let fewer = (3 * well.len() - 1) / 7;
-        let witness = |spans, rate, standing| OwnedWitness {
-            spans, age: Duration::ZERO, zone: None, rate, standing, in_opening: false,
+        let witness = |spans, rate, tripped| OwnedWitness {
+            spans, age: Duration::ZERO, zone: None, rate, tripped, in_cluster_trip: false,
         };
         let well = well.iter().map(|(steps, rate)| witness(spans_of(&steps.map(|(good, _)| (good, 0))), *rate, false));
         // Loud: more than once in the shortest span.
-        let outlier = outlier.iter().take(fewer).map(|(steps, standing)| witness(spans_of(steps), 100_000, *standing));
+        let outlier = outlier.iter().take(fewer).map(|(steps, tripped)| witness(spans_of(steps), 100_000, *tripped));
         let told: Vec<OwnedWitness> = well.chain(outlier).collect();
         let judged = judged(&with_quorum(bar), &told);
         prop_assert!(!judged.trips, "{judged:?}");
@@ -180,7 +180,7 @@ proptest! {
         let mut told = told;
         for told in &mut told {
             told.spans.iter_mut().for_each(|span| span.failed = 0);
-            told.standing = false;
+            told.tripped = false;
         }
         prop_assert!(!judged(&bar, &told).trips);
     }
@@ -195,11 +195,11 @@ proptest! {
         let crowd = |times: u32| -> Vec<OwnedWitness> {
             let witness = |steps: &Steps| OwnedWitness {
                 spans: spans_of(&steps.map(|(good, failed)| (good * times, failed * times))),
-                age: Duration::ZERO, zone: None, rate: 0, standing: false, in_opening: false,
+                age: Duration::ZERO, zone: None, rate: 0, tripped: false, in_cluster_trip: false,
             };
             told.iter().map(witness).collect()
         };
-        let bar = Criteria { guards: Guards { quorum: false, ..bar.guards }, ..bar };
+        let bar = Criteria { switches: RuleSwitches { quorum: false, ..bar.switches }, ..bar };
         let more = Criteria { minimum: bar.minimum * u64::from(times), ..bar };
         prop_assert!(judged(&more, &crowd(times)).trips || !judged(&bar, &crowd(1)).trips);
     }
@@ -211,8 +211,8 @@ proptest! {
         more in any_witness(),
     ) {
         let fresh = OwnedWitness { age: more.age.min(Duration::from_secs(1)), ..more };
-        let with = |rate, in_opening| {
-            let more = OwnedWitness { rate, in_opening, ..fresh.clone() };
+        let with = |rate, in_cluster_trip| {
+            let more = OwnedWitness { rate, in_cluster_trip, ..fresh.clone() };
             judged(&bar, &[told.clone(), vec![more]].concat())
         };
         prop_assert_eq!(with(fresh.rate, true), with(0, false));
@@ -225,7 +225,7 @@ proptest! {
         if judged.trips {
             prop_assert!(judged.failing_hosts >= judged.hosts_needed, "{judged:?}");
             let by_rate = judged.failed >= judged.failed_needed;
-            prop_assert!(by_rate || judged.standing_hosts >= judged.hosts_needed, "{judged:?}");
+            prop_assert!(by_rate || judged.tripped_hosts >= judged.hosts_needed, "{judged:?}");
         }
     }
 }
@@ -239,17 +239,17 @@ fn the_random_crowds_reach_every_way_to_a_judgement() {
     use proptest::test_runner::TestRunner;
     let mut runner = TestRunner::deterministic();
     let strategy = (any_bar(), crowd(12));
-    let (mut in_zone, mut over_all, mut standing, mut short, mut long, mut good) = (0, 0, 0, 0, 0, 0);
+    let (mut in_zone, mut over_all, mut tripped, mut short, mut long, mut good) = (0, 0, 0, 0, 0, 0);
     for _ in 0..2_000 {
         let (bar, told) = strategy.new_tree(&mut runner).expect("a case").current();
         let judged = judged(&with_quorum(bar), &told);
         in_zone += u32::from(judged.trips && judged.scope == Scope::Zone);
         over_all += u32::from(judged.trips && judged.scope == Scope::All);
-        standing += u32::from(judged.trips && judged.failed < judged.failed_needed);
+        tripped += u32::from(judged.trips && judged.failed < judged.failed_needed);
         short += u32::from(judged.trips && judged.span == span(bar.shortest_span));
         long += u32::from(judged.trips && judged.span > span(bar.shortest_span));
         good += u32::from(judged.first_hand_good);
     }
-    let all = [in_zone, over_all, standing, short, long, good];
+    let all = [in_zone, over_all, tripped, short, long, good];
     assert!(all.iter().all(|times| *times >= 50), "{all:?}");
 }

@@ -73,7 +73,7 @@ pub(crate) struct Model {
     entered: MonoTime,
     /// For each condition, since when it holds.
     since: Vec<Option<MonoTime>>,
-    openings: u32,
+    trips: u32,
     healthy_since: Option<MonoTime>,
     last_wait: Option<Duration>,
     refusals: u64,
@@ -119,7 +119,7 @@ impl Model {
             left_closed_at: MonoTime::START,
             entered: MonoTime::START,
             since: vec![None; 8],
-            openings: 0,
+            trips: 0,
             healthy_since: None,
             last_wait: None,
             refusals: 0,
@@ -159,7 +159,7 @@ impl Model {
     /// The failures in a row, unless a breaker opened by the last of them would be probing by now.
     fn row(&self, now: MonoTime) -> u64 {
         let healthy = self.healthy_since.map_or(0, |since| now.since(since).as_millis() / self.recovery_ms());
-        let would_last = self.formula(self.openings.saturating_sub(healthy as u32) + 1).0;
+        let would_last = self.formula(self.trips.saturating_sub(healthy as u32) + 1).0;
         if now.since(self.failed_at) < would_last { self.run } else { 0 }
     }
 
@@ -196,7 +196,7 @@ impl Model {
         let leaves_closed = from == StateKind::Closed && to != from;
         if let Some(since) = self.healthy_since.take_if(|_| leaves_closed) {
             let healthy = now.since(since).as_millis() / self.policy.recovery_timeout.as_millis();
-            self.openings = self.openings.saturating_sub(healthy as u32);
+            self.trips = self.trips.saturating_sub(healthy as u32);
         }
         if leaves_closed {
             self.left_closed_at = now;
@@ -233,8 +233,8 @@ impl Model {
             return;
         }
         self.enter(now, StateKind::Open, None, why);
-        let (formula, steps) = self.formula(self.openings + 1);
-        self.openings = steps;
+        let (formula, steps) = self.formula(self.trips + 1);
+        self.trips = steps;
         let wait = wait.unwrap_or(formula);
         self.last_wait = Some(wait);
         self.until = Some(now + wait);
@@ -256,7 +256,7 @@ impl Model {
     pub(crate) fn force_close(&mut self, now: MonoTime, reset: bool) {
         self.close(now, "operator");
         if reset {
-            (self.openings, self.healthy_since, self.last_wait) = (0, None, None);
+            (self.trips, self.healthy_since, self.last_wait) = (0, None, None);
         }
     }
 
@@ -392,7 +392,7 @@ impl Model {
         if refused {
             let enforced = |refusals: u64| refusals * u64::from(self.policy.enforce.ppm()) / 1_000_000;
             self.refusals += 1;
-            return (enforced(self.refusals) == enforced(self.refusals - 1)).then_some(Admission::WouldRefuse);
+            return (enforced(self.refusals) == enforced(self.refusals - 1)).then_some(Admission::WouldReject);
         }
         if open_over {
             self.half_open(now, "recovery_timeout_over");
@@ -425,7 +425,7 @@ impl Model {
         let permit = &mut self.permits[at];
         permit.used = true;
         match permit.how {
-            Admission::WouldRefuse => Disposition::Counted,
+            Admission::WouldReject => Disposition::Counted,
             Admission::Allowed if permit.generation == self.generation => self.take_in(now, call),
             Admission::Allowed => late(call),
         }

@@ -23,11 +23,11 @@ const SLOTS: u32 = 8;
 
 impl Page {
     fn write(&mut self, run: &mut Run) {
-        for slot in std::mem::take(&mut run.stand.effects.decided) {
-            let registry = &run.stand.registry;
+        for slot in std::mem::take(&mut run.fixture.effects.decided) {
+            let registry = &run.fixture.registry;
             let below: Vec<SlotId> = registry.services().below(slot).collect();
             for slot in std::iter::once(slot).chain(below) {
-                match registry.services().outlook(run.stand.now, slot) {
+                match registry.services().outlook(run.fixture.now, slot) {
                     Some(outlook) => drop(self.0.insert(slot, outlook)),
                     None => drop(self.0.remove(&slot)),
                 }
@@ -35,7 +35,7 @@ impl Page {
         }
         // A new client reads the current outlook.
         for slot in (0..SLOTS).map(SlotId) {
-            if let Some(outlook) = run.stand.registry.services().outlook(run.stand.now, slot) {
+            if let Some(outlook) = run.fixture.registry.services().outlook(run.fixture.now, slot) {
                 self.0.entry(slot).or_insert(outlook);
             }
         }
@@ -50,10 +50,10 @@ proptest! {
         let (mut run, mut page) = (Run::new(policy, settings), Page::default());
         for (at, step) in &steps {
             run.step(NAMES[*at], step);
-            run.stand.advance();
+            run.fixture.advance();
             page.write(&mut run);
             for slot in (0..SLOTS).map(SlotId) {
-                let holds = run.stand.registry.services().outlook(run.stand.now, slot);
+                let holds = run.fixture.registry.services().outlook(run.fixture.now, slot);
                 let told = page.0.get(&slot);
                 let plain = |outlook: &Outlook| (outlook.share, outlook.needs_permit, outlook.purpose, outlook.may_retry, outlook.state, outlook.serial);
                 prop_assert_eq!(told.map(plain), holds.as_ref().map(plain), "{:?} after {:?}", slot, step);
@@ -68,13 +68,13 @@ proptest! {
         let mut run = Run::new(policy, settings);
         for (at, step) in &steps {
             run.step(NAMES[*at], step);
-            run.stand.advance();
+            run.fixture.advance();
             for name in NAMES {
-                let now = run.stand.now;
-                let located = run.stand.context(|registry, context| registry.locate(context, name));
+                let now = run.fixture.now;
+                let located = run.fixture.context(|registry, context| registry.locate(context, name));
                 let Ok(Some(located)) = located else { continue };
-                let outlook = run.stand.registry.services().outlook(now, located.slot).expect("it was just found");
-                let answer = run.stand.context(|registry, context| registry.query(context.now, context.caller, name, context.policies));
+                let outlook = run.fixture.registry.services().outlook(now, located.slot).expect("it was just found");
+                let answer = run.fixture.context(|registry, context| registry.query(context.now, context.caller, name, context.policies));
                 let answer = answer.expect("every name is served");
                 // Between probes the share is zero, and that must not hold back a probe.
                 if !outlook.needs_permit || outlook.share == Rate::percent(0) {
@@ -82,7 +82,7 @@ proptest! {
                         (Rate::ALL, answer) => prop_assert!(answer.is_ok(), "{}: {:?}", name, answer),
                         // Refused but for the part that is not enforced.
                         (share, Ok(how)) => {
-                            prop_assert!(share > Rate::percent(0) && *how == Admission::WouldRefuse, "{}", name);
+                            prop_assert!(share > Rate::percent(0) && *how == Admission::WouldReject, "{}", name);
                         }
                         (share, Err(refused)) => {
                             prop_assert!(share < Rate::ALL, "{}: {:?}", name, refused);

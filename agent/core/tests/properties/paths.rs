@@ -12,7 +12,7 @@ use breaker_core::policy::{Policy, Rate, Verdict, WindowShape};
 use breaker_core::time::MonoTime;
 use proptest::prelude::*;
 
-use crate::support::{Stand, local_override, probed, three_in_a_row};
+use crate::support::{Fixture, local_override, probed, three_in_a_row};
 
 const HOUR: Duration = Duration::from_secs(3_600);
 
@@ -110,9 +110,13 @@ fn any_policies() -> impl Strategy<Value = (WindowShape, [u64; 4])> {
     (window, [2_u64..9, 2_u64..9, 2_u64..9, 2_u64..9])
 }
 
-fn seen(stand: &Stand, name: &str) -> (u64, u64, u64) {
-    let counts = stand.counts(name);
-    (counts.total, counts.failed, stand.registry.services().view(name).map_or(0, |view| view.breaker.streak().failures))
+fn seen(fixture: &Fixture, name: &str) -> (u64, u64, u64) {
+    let counts = fixture.counts(name);
+    (
+        counts.total,
+        counts.failed,
+        fixture.registry.services().view(name).map_or(0, |view| view.breaker.streak().failures),
+    )
 }
 
 proptest! {
@@ -132,45 +136,45 @@ proptest! {
             (policy.recovery_timeout, policy.backoff.max) = (HOUR, HOUR);
             policy
         };
-        let mut stand = Stand::new(policy(0));
+        let mut fixture = Fixture::new(policy(0));
         for name in NAMES {
-            stand = stand.policy_for(name, policy(path_of(name).len() - 1));
+            fixture = fixture.policy_for(name, policy(path_of(name).len() - 1));
         }
         let mut model = Model { policy: policy(0), lists: BTreeMap::new() };
         for step in steps {
-            let closed: Vec<_> = NAMES.into_iter().filter(|name| stand.state(name) == StateKind::Closed).collect();
-            let noticed = stand.notices.len();
+            let closed: Vec<_> = NAMES.into_iter().filter(|name| fixture.state(name) == StateKind::Closed).collect();
+            let noticed = fixture.notices.len();
             let told = match step {
                 Step::Report(at, outcome) => {
-                    stand.report_unasked(NAMES[at], outcome);
+                    fixture.report_unasked(NAMES[at], outcome);
                     Some((NAMES[at], outcome))
                 }
                 Step::Wait(ms) => {
-                    stand.wait_ms(ms);
+                    fixture.wait_ms(ms);
                     None
                 }
                 Step::Open(at) => {
-                    stand.open(NAMES[at]);
+                    fixture.open(NAMES[at]);
                     None
                 }
                 Step::ForceClose(at) => {
-                    stand.operate(NAMES[at], Action::ForceClose(None));
+                    fixture.operate(NAMES[at], Action::ForceClose(None));
                     model.lists.remove(NAMES[at]);
                     None
                 }
             };
-            let opened: Vec<_> = stand.notices[noticed..]
+            let opened: Vec<_> = fixture.notices[noticed..]
                 .iter()
                 .filter(|(_, notice)| matches!(notice, Notice::Changed(change) if change.to == StateKind::Open))
                 .map(|(name, _)| NAMES.into_iter().find(|known| *known == name.as_str()).expect("known"))
                 .collect();
             prop_assert!(opened.len() <= 1, "one outcome opens one service at most: {:?}", opened);
             if let Some((name, outcome)) = told {
-                model.told(stand.now, name, outcome, &closed, &opened);
+                model.told(fixture.now, name, outcome, &closed, &opened);
             }
             opened.iter().for_each(|name| model.opened(name));
             for name in NAMES {
-                prop_assert_eq!(seen(&stand, name), model.counts(name, stand.now), "{}", name);
+                prop_assert_eq!(seen(&fixture, name), model.counts(name, fixture.now), "{}", name);
             }
         }
     }
@@ -186,28 +190,28 @@ fn what_was_taken_out_with_a_parent_is_not_taken_out_again_with_its_child() {
             policy.conditions.failure_threshold = Some(threshold);
             policy
         };
-        let mut stand = Stand::new(policy(100)).policy_for("a/b/c", policy(4));
+        let mut fixture = Fixture::new(policy(100)).policy_for("a/b/c", policy(4));
         for _ in 0..2 {
-            stand.report_unasked("a/f", Failure);
+            fixture.report_unasked("a/f", Failure);
         }
         for _ in 0..3 {
-            stand.report_unasked("a/b/c", Failure);
+            fixture.report_unasked("a/b/c", Failure);
         }
-        assert_eq!((stand.open("a/b").state("a/b"), seen(&stand, "a")), (StateKind::Open, (2, 2, 2)));
-        stand.report_unasked("a/b/c", Failure);
-        assert_eq!((stand.state("a/b/c"), seen(&stand, "a")), (StateKind::Open, (2, 2, 2)));
+        assert_eq!((fixture.open("a/b").state("a/b"), seen(&fixture, "a")), (StateKind::Open, (2, 2, 2)));
+        fixture.report_unasked("a/b/c", Failure);
+        assert_eq!((fixture.state("a/b/c"), seen(&fixture, "a")), (StateKind::Open, (2, 2, 2)));
     }
 }
 
 // Calls that were under way as it opened, or that a client made before it knew.
 #[test]
 fn what_comes_late_for_an_open_service_is_not_seen_above_it() {
-    let mut stand = Stand::new(three_in_a_row());
+    let mut fixture = Fixture::new(three_in_a_row());
     for _ in 0..5 {
-        stand.report_unasked("a/b", Failure);
+        fixture.report_unasked("a/b", Failure);
     }
-    assert_eq!((stand.state("a/b"), stand.state("a")), (StateKind::Open, StateKind::Closed));
-    assert_eq!(seen(&stand, "a"), (0, 0, 0));
+    assert_eq!((fixture.state("a/b"), fixture.state("a")), (StateKind::Open, StateKind::Closed));
+    assert_eq!(seen(&fixture, "a"), (0, 0, 0));
 }
 
 // Its failures do not even touch the ancestors by the outcome that opens it.
@@ -215,12 +219,12 @@ fn what_comes_late_for_an_open_service_is_not_seen_above_it() {
 fn the_outcome_that_opens_a_service_is_not_seen_above_it() {
     let mut top = three_in_a_row();
     top.conditions.failure_threshold = Some(3);
-    let mut stand = Stand::new(top);
-    stand.calls("a/b", Failure, 3);
-    assert_eq!(stand.path_of_states(), [(StateKind::Closed, StateKind::Open)]);
-    assert_eq!((stand.state("a"), seen(&stand, "a")), (StateKind::Closed, (0, 0, 0)));
-    assert!(stand.call_of("a", &Call::of(Failure)));
-    assert_eq!(seen(&stand, "a"), (1, 1, 1));
+    let mut fixture = Fixture::new(top);
+    fixture.calls("a/b", Failure, 3);
+    assert_eq!(fixture.path_of_states(), [(StateKind::Closed, StateKind::Open)]);
+    assert_eq!((fixture.state("a"), seen(&fixture, "a")), (StateKind::Closed, (0, 0, 0)));
+    assert!(fixture.call_of("a", &Call::of(Failure)));
+    assert_eq!(seen(&fixture, "a"), (1, 1, 1));
 }
 
 proptest! {
@@ -243,18 +247,18 @@ proptest! {
             policy.conditions.error_rate = Some(Rate::percent(50));
             policy
         };
-        let mut stand = Stand::new(policy(0));
+        let mut fixture = Fixture::new(policy(0));
         for name in NAMES {
-            stand = stand.policy_for(name, policy(path_of(name).len() - 1));
+            fixture = fixture.policy_for(name, policy(path_of(name).len() - 1));
         }
         if let Some(action) = held {
-            stand.operate("a/b", action);
+            fixture.operate("a/b", action);
         }
         for (at, wait) in steps {
             // All below a/b fail, and a/f is well.
             let outcome = if is_below(NAMES[at], "a/b") { Failure } else { Success };
-            stand.wait_ms(wait).call(NAMES[at], outcome);
-            prop_assert_eq!(stand.state("a"), StateKind::Closed);
+            fixture.wait_ms(wait).call(NAMES[at], outcome);
+            prop_assert_eq!(fixture.state("a"), StateKind::Closed);
         }
     }
 }
@@ -262,43 +266,43 @@ proptest! {
 // Addresses come and go, and none of them fails often enough to open.
 #[test]
 fn many_children_that_fail_a_little_open_their_parent() {
-    let mut stand = Stand::new(three_in_a_row());
+    let mut fixture = Fixture::new(three_in_a_row());
     for number in 1..=3 {
-        assert_eq!(stand.state("a"), StateKind::Closed, "{number}");
-        stand.call(&format!("a/{number}"), Failure);
+        assert_eq!(fixture.state("a"), StateKind::Closed, "{number}");
+        fixture.call(&format!("a/{number}"), Failure);
     }
-    assert_eq!((stand.state("a"), stand.refused("a/5").reason.code()), (StateKind::Open, "consecutive_failures"));
+    assert_eq!((fixture.state("a"), fixture.rejected("a/5").reason.code()), (StateKind::Open, "consecutive_failures"));
 }
 
 #[test]
 fn what_is_called_itself_needs_no_children_to_open() {
-    let mut stand = Stand::new(three_in_a_row());
-    stand.call("a/b", Success);
-    stand.calls("a", Failure, 3);
-    assert_eq!(stand.state("a"), StateKind::Open);
+    let mut fixture = Fixture::new(three_in_a_row());
+    fixture.call("a/b", Success);
+    fixture.calls("a", Failure, 3);
+    assert_eq!(fixture.state("a"), StateKind::Open);
 }
 
 /// All of a service was down, and one child of it stays so.
 #[test]
 fn one_child_that_stays_dead_does_not_keep_its_parent_from_coming_back_for_the_others() {
     for verdict in [Verdict::Successes(3), Verdict::Permits(3)] {
-        let mut stand = Stand::new(probed(verdict));
-        stand.calls("a/b", Success, 1).calls("a/f", Success, 1).open("a").half_open("a");
+        let mut fixture = Fixture::new(probed(verdict));
+        fixture.calls("a/b", Success, 1).calls("a/f", Success, 1).open("a").half_open("a");
         for _ in 0..2 {
-            assert!(stand.call("a/b", Failure) && stand.call("a/f", Success));
+            assert!(fixture.call("a/b", Failure) && fixture.call("a/f", Success));
         }
-        assert_eq!(stand.state("a"), StateKind::HalfOpen);
-        stand.call("a/f", Success);
-        assert_eq!(stand.state("a"), StateKind::Closed);
+        assert_eq!(fixture.state("a"), StateKind::HalfOpen);
+        fixture.call("a/f", Success);
+        assert_eq!(fixture.state("a"), StateKind::Closed);
     }
 }
 
 #[test]
 fn probes_that_fail_through_two_children_reopen_their_parent() {
-    let mut stand = Stand::new(probed(Verdict::Successes(3)));
-    stand.open("a").half_open("a");
-    stand.call("a/b", Failure);
-    assert_eq!(stand.state("a"), StateKind::HalfOpen);
-    stand.call("a/f", Failure);
-    assert_eq!(stand.state("a"), StateKind::Open);
+    let mut fixture = Fixture::new(probed(Verdict::Successes(3)));
+    fixture.open("a").half_open("a");
+    fixture.call("a/b", Failure);
+    assert_eq!(fixture.state("a"), StateKind::HalfOpen);
+    fixture.call("a/f", Failure);
+    assert_eq!(fixture.state("a"), StateKind::Open);
 }

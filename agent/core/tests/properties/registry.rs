@@ -7,17 +7,17 @@ use breaker_core::breaker::Admission;
 use breaker_core::breaker::state::{Action, State, StateKind};
 use breaker_core::cluster::ClusterSettings;
 use breaker_core::digest::FailureDigest;
-use breaker_core::guards::Guards;
 use breaker_core::name::ServiceName;
 use breaker_core::policy::{Jitter, Policy, Verdict};
 use breaker_core::registry::{Answer, Settings};
 use breaker_core::services::OpenEnds;
 use breaker_core::services::permits::{Holder, PermitId};
+use breaker_core::switches::RuleSwitches;
 use breaker_core::time::MonoTime;
 use proptest::prelude::*;
 
 use crate::steps::{Step, any_policy, any_step, call_of};
-use crate::support::{Stand, local_override, settings};
+use crate::support::{Fixture, local_override, settings};
 
 pub(crate) const NAMES: [&str; 6] = ["a", "a/b", "a/b/c", "a/d", "e", "e/f"];
 
@@ -35,7 +35,10 @@ fn any_settings() -> impl Strategy<Value = Settings> {
             permits_max,
             open_ends,
             index_seed: 3,
-            cluster: ClusterSettings { guards: Guards { fresh_evidence, ..Guards::ON }, ..ClusterSettings::alone() },
+            cluster: ClusterSettings {
+                switches: RuleSwitches { fresh_evidence, ..RuleSwitches::ON },
+                ..ClusterSettings::alone()
+            },
         }
     })
 }
@@ -48,19 +51,19 @@ fn jittered(mut policy: Policy) -> Policy {
 /// A run: a stand, the permits given out so far, and all answers.
 #[derive(Clone, PartialEq)]
 pub(crate) struct Run {
-    pub(crate) stand: Stand,
+    pub(crate) fixture: Fixture,
     pub(crate) answers: Vec<Answer>,
     permits: Vec<PermitId>,
 }
 
 impl Run {
     pub(crate) fn new(policy: Policy, settings: Settings) -> Self {
-        Self { stand: Stand::with(jittered(policy), settings), answers: Vec::new(), permits: Vec::new() }
+        Self { fixture: Fixture::with(jittered(policy), settings), answers: Vec::new(), permits: Vec::new() }
     }
 
     fn ask(&mut self, name: &str, holder: u64, timeout_ms: Option<u64>) -> Answer {
         let timeout = timeout_ms.map(Duration::from_millis);
-        let answer = self.stand.ask_as(name, Holder::Connection(holder), timeout);
+        let answer = self.fixture.ask_as(name, Holder::Connection(holder), timeout);
         if let Answer::Granted(granted) = &answer {
             self.permits.push(granted.permit);
         }
@@ -69,20 +72,20 @@ impl Run {
     }
 
     pub(crate) fn step(&mut self, name: &str, step: &Step) {
-        let now = self.stand.now;
+        let now = self.fixture.now;
         match step {
             Step::Ask { holder, timeout_ms } => drop(self.ask(name, *holder, *timeout_ms)),
-            Step::Call(done) => drop(self.stand.call_of(name, &call_of(*done))),
+            Step::Call(done) => drop(self.fixture.call_of(name, &call_of(*done))),
             Step::Report(_, _) if self.permits.is_empty() => {}
             Step::Report(at, done) => {
                 let permit = self.permits[at.index(self.permits.len())];
-                let known = self.stand.registry.permits().peek(permit).is_some();
-                let told = self.stand.report_call(permit, &call_of(*done));
+                let known = self.fixture.registry.permits().peek(permit).is_some();
+                let told = self.fixture.report_call(permit, &call_of(*done));
                 assert!(known || told.is_err(), "a permit that is not out was taken");
             }
-            Step::Unasked(done) => drop(self.stand.report_unasked(name, done.outcome)),
-            Step::Lose(holder) => drop(self.stand.lose(Holder::Connection(*holder))),
-            Step::Wait(ms) => drop(self.stand.wait_ms(*ms)),
+            Step::Unasked(done) => drop(self.fixture.report_unasked(name, done.outcome)),
+            Step::Lose(holder) => drop(self.fixture.lose(Holder::Connection(*holder))),
+            Step::Wait(ms) => drop(self.fixture.wait_ms(*ms)),
             Step::LocalOverride(state, ms) => {
                 let local_override = local_override(ms.map(|ms| now + Duration::from_millis(ms)));
                 let action = match state {
@@ -90,23 +93,23 @@ impl Run {
                     StateKind::Disabled => Action::Disable(local_override),
                     _ => Action::MetricsOnly(local_override),
                 };
-                self.stand.operate(name, action);
+                self.fixture.operate(name, action);
             }
-            Step::ForceClose => drop(self.stand.operate(name, Action::ForceClose(None))),
-            Step::Reset => drop(self.stand.operate(name, Action::Reset(None))),
-            Step::Open(_) => drop(self.stand.open(name)),
-            Step::HalfOpen => drop(self.stand.half_open(name)),
+            Step::ForceClose => drop(self.fixture.operate(name, Action::ForceClose(None))),
+            Step::Reset => drop(self.fixture.operate(name, Action::Reset(None))),
+            Step::Open(_) => drop(self.fixture.open(name)),
+            Step::HalfOpen => drop(self.fixture.half_open(name)),
         }
     }
 }
 
 /// State, probes out, and permits out for itself, of every service.
-fn reserved(stand: &Stand) -> Vec<(String, StateKind, u64, u64)> {
+fn reserved(fixture: &Fixture) -> Vec<(String, StateKind, u64, u64)> {
     let out = |state: &State| match state {
         State::HalfOpen { probes_in_flight, .. } => *probes_in_flight,
         _ => 0,
     };
-    let views = stand.registry.services().views_after(None);
+    let views = fixture.registry.services().views_after(None);
     views
         .map(|view| {
             let state = view.breaker.state();
@@ -116,8 +119,8 @@ fn reserved(stand: &Stand) -> Vec<(String, StateKind, u64, u64)> {
 }
 
 /// The probes of each HalfOpen service whose lease has expired.
-fn overdue_probes(stand: &Stand) -> BTreeMap<String, u64> {
-    let views = stand.registry.services().views_after(None);
+fn overdue_probes(fixture: &Fixture) -> BTreeMap<String, u64> {
+    let views = fixture.registry.services().views_after(None);
     views
         .filter_map(|view| match view.breaker.state() {
             State::HalfOpen { overdue, .. } => Some((view.name.to_string(), *overdue)),
@@ -127,20 +130,20 @@ fn overdue_probes(stand: &Stand) -> BTreeMap<String, u64> {
 }
 
 /// `late` has each HalfOpen service's overdue probes that have ended. Each counts, although another has taken its place.
-fn check(stand: &Stand, settings: &Settings, late: &BTreeMap<String, u64>) -> Result<(), TestCaseError> {
-    prop_assert!(stand.registry.services().tracked() <= settings.services_max);
-    prop_assert!(stand.registry.permits().len() <= settings.permits_max);
-    let in_flight: u64 = stand.registry.services().views_after(None).map(|view| view.in_flight).sum();
-    prop_assert_eq!(in_flight, stand.registry.permits().len() as u64);
-    for view in stand.registry.services().views_after(None) {
+fn check(fixture: &Fixture, settings: &Settings, late: &BTreeMap<String, u64>) -> Result<(), TestCaseError> {
+    prop_assert!(fixture.registry.services().tracked() <= settings.services_max);
+    prop_assert!(fixture.registry.permits().len() <= settings.permits_max);
+    let in_flight: u64 = fixture.registry.services().views_after(None).map(|view| view.in_flight).sum();
+    prop_assert_eq!(in_flight, fixture.registry.permits().len() as u64);
+    for view in fixture.registry.services().views_after(None) {
         if let Some(parent) = view.name.parent() {
-            prop_assert!(stand.registry.services().view(parent.as_str()).is_some(), "{} has no parent", &view.name);
+            prop_assert!(fixture.registry.services().view(parent.as_str()).is_some(), "{} has no parent", &view.name);
         }
         let (Verdict::Permits(limit) | Verdict::Successes(limit)) = view.breaker.policy().half_open.verdict;
         if let State::HalfOpen { probes_in_flight, probes, .. } = view.breaker.state() {
             // Only those, and probes without a verdict, make room beyond the limit.
             let limit = limit + late[view.name.as_str()];
-            prop_assert!(settings.cluster.guards.fresh_evidence || probes_in_flight + probes.counts().total <= limit);
+            prop_assert!(settings.cluster.switches.fresh_evidence || probes_in_flight + probes.counts().total <= limit);
         }
     }
     Ok(())
@@ -148,9 +151,10 @@ fn check(stand: &Stand, settings: &Settings, late: &BTreeMap<String, u64>) -> Re
 
 /// The services that are held shut, or otherwise not Closed.
 /// The services that are not Closed, except those that a full store may evict for lack of calls.
-fn not_closed(stand: &Stand) -> Vec<String> {
-    let is_used = |name: &String| stand.registry.services().view(name).is_some_and(|view| !view.is_unused(stand.now));
-    let held = reserved(stand).into_iter().filter(|(_, state, _, _)| *state != StateKind::Closed);
+fn not_closed(fixture: &Fixture) -> Vec<String> {
+    let is_used =
+        |name: &String| fixture.registry.services().view(name).is_some_and(|view| !view.is_unused(fixture.now));
+    let held = reserved(fixture).into_iter().filter(|(_, state, _, _)| *state != StateKind::Closed);
     held.map(|(name, ..)| name).filter(is_used).collect()
 }
 
@@ -166,11 +170,11 @@ proptest! {
         let (mut run, mut late) = (Run::new(policy, settings.clone()), BTreeMap::new());
         for (at, step) in &steps {
             // What is due by now may close by itself; what is held shut after that stays.
-            run.stand.advance();
-            let held = not_closed(&run.stand);
-            let before = overdue_probes(&run.stand);
+            run.fixture.advance();
+            let held = not_closed(&run.fixture);
+            let before = overdue_probes(&run.fixture);
             run.step(NAMES[*at], step);
-            late = overdue_probes(&run.stand)
+            late = overdue_probes(&run.fixture)
                 .into_iter()
                 .map(|(name, overdue)| {
                     let ended = before.get(&name).map_or(0, |before| before.saturating_sub(overdue));
@@ -178,9 +182,9 @@ proptest! {
                     (name, count)
                 })
                 .collect();
-            check(&run.stand, &settings, &late)?;
+            check(&run.fixture, &settings, &late)?;
             for name in held {
-                prop_assert!(run.stand.registry.services().view(&name).is_some(), "{} was evicted", name);
+                prop_assert!(run.fixture.registry.services().view(&name).is_some(), "{} was evicted", name);
             }
         }
     }
@@ -194,15 +198,15 @@ proptest! {
         let mut run = Run::new(policy, settings);
         for (at, step) in &steps {
             run.step(NAMES[*at], step);
-            run.stand.advance();
+            run.fixture.advance();
             let asked = NAMES[usize::from(*at == 0) + 1];
             let mut twin = run.clone();
-            let before = reserved(&twin.stand);
+            let before = reserved(&twin.fixture);
             let answer = twin.ask(asked, 0, None);
             let on_path = |name: &str| asked == name || asked.starts_with(&format!("{name}/"));
-            let unenforced = matches!(&answer, Answer::Granted(granted) if granted.how == Admission::WouldRefuse);
+            let unenforced = matches!(&answer, Answer::Granted(granted) if granted.how == Admission::WouldReject);
             let allowed = matches!(&answer, Answer::Granted(granted) if granted.how == Admission::Allowed);
-            for (name, state, out, _) in reserved(&twin.stand) {
+            for (name, state, out, _) in reserved(&twin.fixture) {
                 // One that is new had none out; one that was there may at most have begun HalfOpen by this acquire.
                 let known = before.iter().find(|(known, ..)| *known == name);
                 let out_before = known.map_or(0, |(_, _, out, _)| *out);
@@ -223,15 +227,15 @@ proptest! {
         let mut run = Run::new(policy, settings);
         for (at, step) in &steps {
             run.step(NAMES[*at], step);
-            run.stand.advance();
+            run.fixture.advance();
             let before = run.clone();
             for name in NAMES {
-                let would_allow = run.stand.would_allow(name);
+                let would_allow = run.fixture.would_allow(name);
                 prop_assert!(run == before, "looking changed something");
                 let mut twin = run.clone();
                 let answer = twin.ask(name, 0, None);
                 // An acquire takes stale permits back, so that it may find room where the query saw none.
-                let room = run.stand.registry.permits().len() < permits_max;
+                let room = run.fixture.registry.permits().len() < permits_max;
                 prop_assert!(!room || would_allow == !matches!(answer, Answer::Rejected(_)), "{}: {:?}", name, answer);
             }
         }
@@ -243,7 +247,7 @@ proptest! {
         for (at, step) in &steps {
             run.step(NAMES[*at], step);
             let before = run.clone();
-            let (registry, now) = (&run.stand.registry, run.stand.now);
+            let (registry, now) = (&run.fixture.registry, run.fixture.now);
             let seen: usize = registry.services().views_after(None).map(|view| view.breaker.tally(now).counts().total as usize).sum();
             let name = ServiceName::parse(NAMES[*at]).expect("a name");
             let later = registry.services().views_after(Some(&name)).count();
@@ -261,18 +265,18 @@ proptest! {
         let mut run = Run::new(policy, settings);
         for (at, step) in &steps {
             run.step(NAMES[*at], step);
-            let now = run.stand.now;
+            let now = run.fixture.now;
             // Each digest has its own sequence number.
             let mut tell = |most| {
-                let told = run.stand.registry.digests(now, most).into_iter();
+                let told = run.fixture.registry.digests(now, most).into_iter();
                 told.map(|digest| FailureDigest { sequence: 0, ..digest }).collect::<Vec<_>>()
             };
             let told = tell(100);
             prop_assert_eq!(&tell(100), &told);
             prop_assert_eq!(&tell(1)[..], told.get(..1).unwrap_or(&told));
             let is_unhealthy = |state| matches!(state, StateKind::Open | StateKind::HalfOpen);
-            for (name, state, ..) in reserved(&run.stand) {
-                let failed = state == StateKind::Closed && run.stand.counts(&name).failed > 0;
+            for (name, state, ..) in reserved(&run.fixture) {
+                let failed = state == StateKind::Closed && run.fixture.counts(&name).failed > 0;
                 let is_reported = told.iter().any(|digest| digest.service.as_str() == name);
                 prop_assert!(is_reported || !failed && !is_unhealthy(state), "{}", name);
             }
@@ -290,19 +294,19 @@ proptest! {
         let mut often = at_once.clone();
         for (at, step) in &steps {
             if let Step::Wait(ms) = step {
-                let start = often.stand.now;
+                let start = often.fixture.now;
                 let mut sorted: Vec<u64> = cuts.iter().map(|cut| *cut.min(ms)).collect();
                 sorted.sort_unstable();
                 for cut in sorted {
-                    often.stand.now = start + Duration::from_millis(cut);
-                    often.stand.advance().advance();
+                    often.fixture.now = start + Duration::from_millis(cut);
+                    often.fixture.advance().advance();
                 }
-                often.stand.now = start;
+                often.fixture.now = start;
             }
             at_once.step(NAMES[*at], step);
             often.step(NAMES[*at], step);
-            at_once.stand.advance();
-            often.stand.advance().advance();
+            at_once.fixture.advance();
+            often.fixture.advance().advance();
             prop_assert!(at_once == often);
         }
     }
@@ -328,9 +332,9 @@ proptest! {
         let mut run = Run::new(policy, settings);
         for (at, step) in &steps {
             run.step(NAMES[*at], step);
-            run.stand.advance();
-            let now = run.stand.now;
-            prop_assert!(run.stand.registry.deadline().is_none_or(|at| at > now));
+            run.fixture.advance();
+            let now = run.fixture.now;
+            prop_assert!(run.fixture.registry.deadline().is_none_or(|at| at > now));
         }
     }
 }

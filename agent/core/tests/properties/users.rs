@@ -5,7 +5,7 @@ use breaker_core::outcome::{Call, Kind};
 use breaker_core::services::users::Caller;
 use proptest::prelude::*;
 
-use crate::support::{Stand, half_of, three_in_a_row};
+use crate::support::{Fixture, half_of, three_in_a_row};
 
 const NAMES: [&str; 4] = ["a", "a/b", "a/c", "d"];
 
@@ -34,17 +34,17 @@ fn any_step() -> impl Strategy<Value = Step> {
     ]
 }
 
-fn others_do(stand: &mut Stand, step: &Step) {
+fn others_do(fixture: &mut Fixture, step: &Step) {
     match *step {
         Step::Permitted(user, at, outcome) => {
-            stand.caller = Caller::User(user);
-            stand.call(NAMES[at], outcome);
+            fixture.caller = Caller::User(user);
+            fixture.call(NAMES[at], outcome);
         }
         Step::Unasked(user, at, outcome) => {
-            stand.caller = Caller::User(user);
-            stand.report_unasked(NAMES[at], outcome);
+            fixture.caller = Caller::User(user);
+            fixture.report_unasked(NAMES[at], outcome);
         }
-        Step::Wait(ms) => drop(stand.wait_ms(ms).advance()),
+        Step::Wait(ms) => drop(fixture.wait_ms(ms).advance()),
         Step::Call(_) => {}
     }
 }
@@ -58,14 +58,14 @@ proptest! {
         steps in prop::collection::vec(any_step(), 1..120),
         by_rate in any::<bool>(),
     ) {
-        let mut stand = Stand::new(if by_rate { half_of(8, 4) } else { three_in_a_row() });
+        let mut fixture = Fixture::new(if by_rate { half_of(8, 4) } else { three_in_a_row() });
         for step in steps {
             if let Step::Call(at) = step {
-                stand.caller = HONEST;
-                prop_assert!(stand.would_allow(NAMES[at]), "{} would be refused", NAMES[at]);
-                prop_assert!(stand.call(NAMES[at], Success), "{} is refused", NAMES[at]);
+                fixture.caller = HONEST;
+                prop_assert!(fixture.would_allow(NAMES[at]), "{} would be refused", NAMES[at]);
+                prop_assert!(fixture.call(NAMES[at], Success), "{} is refused", NAMES[at]);
             }
-            others_do(&mut stand, &step);
+            others_do(&mut fixture, &step);
         }
     }
 
@@ -74,22 +74,22 @@ proptest! {
     fn whose_calls_all_fail_is_refused_as_soon_as_alone_whatever_others_say(
         steps in prop::collection::vec(any_step(), 1..120),
     ) {
-        let mut stand = Stand::new(three_in_a_row());
+        let mut fixture = Fixture::new(three_in_a_row());
         // A probe that fails without a known cause may be excused a few times, as an inner guard's rejection.
         let failure = Call { kind: Some(Kind::parse("connect").unwrap()), ..Call::of(Failure) };
         let mut failed = 0;
         for step in steps {
             match step {
                 Step::Call(_) => {
-                    stand.caller = HONEST;
-                    failed = if stand.call_of("d", &failure) { failed + 1 } else { 0 };
+                    fixture.caller = HONEST;
+                    failed = if fixture.call_of("d", &failure) { failed + 1 } else { 0 };
                     prop_assert!(failed <= 4, "{failed} calls in a row failed");
                 }
                 // When it is over another's good probe may close it.
                 Step::Wait(_) => failed = 0,
                 _ => {}
             }
-            others_do(&mut stand, &step);
+            others_do(&mut fixture, &step);
         }
     }
 }

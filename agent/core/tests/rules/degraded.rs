@@ -9,7 +9,7 @@ use breaker_core::policy::{Policy, Sensitivity};
 use breaker_core::reason::Reason;
 use breaker_core::registry::Answer;
 
-use crate::support::{S, Stand, local_override};
+use crate::support::{Fixture, S, local_override};
 use crate::traffic::{Behaviour, DEAD, HEALTHY, Traffic};
 
 fn failing(errors: f64) -> Behaviour {
@@ -22,12 +22,12 @@ fn degraded(rate: f64, errors: f64) -> Traffic {
     traffic
 }
 
-fn degradation(stand: &Stand) -> Option<Reason> {
-    stand.registry.services().view(S).expect("it was called").breaker.degradation(stand.now)
+fn degradation(fixture: &Fixture) -> Option<Reason> {
+    fixture.registry.services().view(S).expect("it was called").breaker.degradation(fixture.now)
 }
 
-fn may_retry(stand: &mut Stand) -> bool {
-    matches!(stand.ask(S), Answer::Granted(granted) if granted.may_retry)
+fn may_retry(fixture: &mut Fixture) -> bool {
+    matches!(fixture.ask(S), Answer::Granted(granted) if granted.may_retry)
 }
 
 #[test]
@@ -36,12 +36,12 @@ fn calls_are_allowed_again_without_retries_until_the_failures_end() {
     for (rate, errors) in [(400.0, 0.45), (10.0, 0.6), (40.0, 0.6), (100.0, 0.75)] {
         let mut traffic = degraded(rate, errors);
         let served = traffic.run(60, failing(errors));
-        assert_eq!((served.refused, traffic.stand.state(S)), (0, Closed), "{errors} at {rate}/s");
-        let Some(Reason::Degraded { percent }) = degradation(&traffic.stand) else { panic!("{errors} at {rate}/s") };
+        assert_eq!((served.rejected, traffic.fixture.state(S)), (0, Closed), "{errors} at {rate}/s");
+        let Some(Reason::Degraded { percent }) = degradation(&traffic.fixture) else { panic!("{errors} at {rate}/s") };
         assert!((f64::from(percent) - 100.0 * errors).abs() < 15.0, "{percent} % for {errors}");
-        assert!(!may_retry(&mut traffic.stand));
+        assert!(!may_retry(&mut traffic.fixture));
         traffic.run(30, HEALTHY);
-        assert!(degradation(&traffic.stand).is_none() && may_retry(&mut traffic.stand));
+        assert!(degradation(&traffic.fixture).is_none() && may_retry(&mut traffic.fixture));
     }
 }
 
@@ -58,32 +58,32 @@ fn a_service_that_dies_or_hangs_while_degraded_is_refused() {
 fn few_successes_and_slow_failures_are_no_reason_to_call() {
     for behaviour in [failing(0.999), Behaviour { hangs: 0.8, ..HEALTHY }] {
         let served = Traffic::new(Policy::default(), 40.0, 1_000).run(120, behaviour);
-        assert!(served.refused > 4 * served.failed, "{served:?}");
+        assert!(served.rejected > 4 * served.failed, "{served:?}");
     }
 }
 
 #[test]
 fn without_degraded_mode_a_partial_failure_keeps_tripping() {
     let served = Traffic::new(Policy { degraded_mode: false, ..Policy::default() }, 40.0, 1_000).run(60, failing(0.6));
-    assert!(served.refused > 4 * served.good, "{served:?}");
+    assert!(served.rejected > 4 * served.good, "{served:?}");
 }
 
 #[test]
 fn degraded_mode_ends_a_minute_after_the_last_call() {
     let mut traffic = degraded(40.0, 0.6);
-    assert!(degradation(traffic.stand.wait_ms(59_000).advance()).is_some());
-    traffic.stand.effects.decided.clear();
-    assert!(degradation(traffic.stand.wait_ms(2_000).advance()).is_none());
-    assert!(!traffic.stand.effects.decided.is_empty(), "the page allows retries again");
+    assert!(degradation(traffic.fixture.wait_ms(59_000).advance()).is_some());
+    traffic.fixture.effects.decided.clear();
+    assert!(degradation(traffic.fixture.wait_ms(2_000).advance()).is_none());
+    assert!(!traffic.fixture.effects.decided.is_empty(), "the page allows retries again");
 }
 
 #[test]
 fn an_instance_with_healthy_siblings_stays_refused() {
-    let mut stand = Stand::new(Policy::default());
+    let mut fixture = Fixture::new(Policy::default());
     let mut sent = 0;
     for _ in 0..2_000 {
-        stand.wait_ms(20).advance().call("payments/a", Success);
-        sent += u64::from(stand.call("payments/b", if sent % 3 == 0 { Success } else { Failure }));
+        fixture.wait_ms(20).advance().call("payments/a", Success);
+        sent += u64::from(fixture.call("payments/b", if sent % 3 == 0 { Success } else { Failure }));
     }
     assert!(sent < 200, "{sent}");
 }
@@ -97,7 +97,7 @@ fn errors_that_begin_in_a_ramp_do_not_keep_it_going() {
         traffic.run(5, HEALTHY);
         let served = traffic.run(60, failing(errors));
         assert!(
-            traffic.stand.state(S) == Closed && served.refused * 5 < served.good,
+            traffic.fixture.state(S) == Closed && served.rejected * 5 < served.good,
             "{errors} at {rate}/s: {served:?}"
         );
     }
@@ -112,7 +112,7 @@ fn adaptive_detection_tolerates_quick_errors_and_trips_for_an_outage() {
     for (errors, outage) in [(0.2, DEAD), (0.7, DEAD), (0.7, Behaviour { hangs: 1.0, ..HEALTHY })] {
         let mut traffic = Traffic::new(adaptive(), 20.0, 1_000);
         traffic.run(60, HEALTHY);
-        assert_eq!(traffic.run(120, failing(errors)).refused, 0, "{errors}");
+        assert_eq!(traffic.run(120, failing(errors)).rejected, 0, "{errors}");
         assert_eq!(traffic.run(8, outage).trips, 1, "{errors}");
     }
 }
@@ -126,8 +126,8 @@ fn adaptive_detection_trips_first_beside_a_written_threshold_or_in_a_deploy() {
         traffic.run(60, HEALTHY);
         if is_deployed {
             traffic
-                .stand
-                .operate(S, Action::Deploy(local_override(Some(traffic.stand.now + Duration::from_secs(600)))));
+                .fixture
+                .operate(S, Action::Deploy(local_override(Some(traffic.fixture.now + Duration::from_secs(600)))));
         }
         assert!(traffic.run(2, failing(0.7)).trips >= 1, "{is_deployed}");
         assert!(traffic.run(120, failing(0.7)).trips <= 3, "{is_deployed}");
@@ -145,15 +145,15 @@ fn a_trip_names_the_rule_that_decided_it() {
     ] {
         let mut traffic = Traffic::new(policy, 20.0, 1_000);
         traffic.run(20, trouble);
-        let reason = &traffic.stand.changes()[0].reason;
+        let reason = &traffic.fixture.changes()[0].reason;
         assert!(reason.to_string().contains(expected) && reason.code() == "consecutive_failures", "{reason}");
     }
 }
 
 #[test]
 fn a_trip_in_degraded_mode_names_the_tolerated_rate() {
-    let mut stand = degraded(40.0, 0.6).stand;
-    while stand.wait_ms(500).call(S, Failure) && stand.state(S) == Closed {}
-    let reason = stand.changes()[0].reason.to_string();
+    let mut fixture = degraded(40.0, 0.6).fixture;
+    while fixture.wait_ms(500).call(S, Failure) && fixture.state(S) == Closed {}
+    let reason = fixture.changes()[0].reason.to_string();
     assert!(reason.contains("too many for the tolerated failure rate of"), "{reason}");
 }

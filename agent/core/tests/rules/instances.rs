@@ -14,7 +14,7 @@ use system::Balancer::{Apart, Joined, Ordered, Random};
 use system::Fault::{Delayed, Errors, Hangs, Ignores, Slower};
 use system::System;
 
-use crate::support::{S, Stand, settings};
+use crate::support::{Fixture, S, settings};
 
 const HALF_BUSY: System = System {
     hosts: 10,
@@ -233,15 +233,15 @@ fn a_peer_earns_a_dead_instance_a_call_only_if_its_own_failures_have_ended() {
 
 #[test]
 fn a_balancer_can_reject_only_while_its_service_is_asked() {
-    let (mut stand, mut instances) = (Stand::with(Policy::default(), settings()), Instances::default());
-    instances.offer(stand.now, &ServiceName::parse(S).unwrap(), 3);
-    let mut can_reject = |stand: &Stand, seconds| {
-        instances.record_guard(stand.now + Duration::from_secs(seconds), S, stand.registry.services());
+    let (mut fixture, mut instances) = (Fixture::with(Policy::default(), settings()), Instances::default());
+    instances.offer(fixture.now, &ServiceName::parse(S).unwrap(), 3);
+    let mut can_reject = |fixture: &Fixture, seconds| {
+        instances.record_guard(fixture.now + Duration::from_secs(seconds), S, fixture.registry.services());
         instances.of(S).unwrap().can_reject
     };
-    assert!(!can_reject(&stand, 0));
-    assert!(matches!(stand.ask(S), Answer::Granted(_)));
-    assert!(can_reject(&stand, 1) && !can_reject(&stand, 60));
+    assert!(!can_reject(&fixture, 0));
+    assert!(matches!(fixture.ask(S), Answer::Granted(_)));
+    assert!(can_reject(&fixture, 1) && !can_reject(&fixture, 60));
 }
 
 /// Two instances get ten calls a second each. For 6 s, `sick` reports every other call to one of them.

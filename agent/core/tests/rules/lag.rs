@@ -7,11 +7,11 @@ use breaker_core::backlog::{CallSource, Delays, InFlightChange};
 use breaker_core::outcome::{Call, Outcome};
 use breaker_core::policy::Policy;
 
-use crate::support::{S, Stand};
+use crate::support::{Fixture, S};
 
 /// An event loop whose calls all need the same number of turns.
 struct Caller {
-    stand: Stand,
+    fixture: Fixture,
     delays: Delays,
     /// The milliseconds for which each turn's calls have been in flight, the oldest first.
     ages: VecDeque<u64>,
@@ -21,20 +21,21 @@ const CALLS_PER_TURN: u32 = 5;
 
 impl Caller {
     fn warmed_up() -> Self {
-        let mut caller = Self { stand: Stand::new(Policy::default()), delays: Delays::new(1), ages: VecDeque::new() };
+        let mut caller =
+            Self { fixture: Fixture::new(Policy::default()), delays: Delays::new(1), ages: VecDeque::new() };
         (0..600).for_each(|_| caller.turn(10, 0, 1));
         caller
     }
 
     /// A turn of `ms`, by `late_ms` of which the loop is late. It begins calls, and ends those of `turns` ago.
     fn turn(&mut self, ms: u64, late_ms: u64, turns: usize) {
-        self.delays.record(self.stand.wait_ms(ms).now, Duration::from_millis(late_ms));
+        self.delays.record(self.fixture.wait_ms(ms).now, Duration::from_millis(late_ms));
         self.ages.iter_mut().for_each(|age| *age += ms);
         self.ages.push_back(0);
         let took = self.ages.drain(..self.ages.len().saturating_sub(turns)).collect::<Vec<_>>();
         let source = CallSource { lag: self.delays.lag(), ..CallSource::default() };
         let change = InFlightChange { began: CALLS_PER_TURN, ended: CALLS_PER_TURN * took.len() as u32, source };
-        self.stand.context(|registry, context| {
+        self.fixture.context(|registry, context| {
             registry.track_in_flight(context, S, change);
             for ms in took {
                 let call = Call { duration: Some(Duration::from_millis(ms)), ..Call::of(Outcome::Success) };
@@ -44,8 +45,8 @@ impl Caller {
     }
 
     fn is_restricted(&mut self) -> bool {
-        let stand = self.stand.advance();
-        stand.registry.services().outlook_of(stand.now, S).expect("it was called").needs_permit
+        let fixture = self.fixture.advance();
+        fixture.registry.services().outlook_of(fixture.now, S).expect("it was called").needs_permit
     }
 }
 

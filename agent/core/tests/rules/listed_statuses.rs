@@ -4,7 +4,7 @@ use breaker_core::breaker::state::StateKind::{Closed, Open};
 use breaker_core::outcome::{Call, Kind, Outcome};
 use breaker_core::policy::Policy;
 
-use crate::support::{S, Stand};
+use crate::support::{Fixture, S};
 
 #[test]
 fn an_ignored_status_trips_only_if_its_number_is_listed() {
@@ -19,11 +19,11 @@ fn an_ignored_status_trips_only_if_its_number_is_listed() {
         ("NotFoundException", "grpc_5", Closed),
     ];
     for (listed, reported, state) in cases {
-        let mut stand = Stand::new(Policy { exceptions: vec![Kind::parse(listed).unwrap()], ..Policy::default() });
+        let mut fixture = Fixture::new(Policy { exceptions: vec![Kind::parse(listed).unwrap()], ..Policy::default() });
         let kind = Kind::parse(reported).unwrap().with_classes(["HTTPError", "OSError"].into_iter());
         for _ in 0..10 {
-            stand.call_of(S, &Call { kind: Some(kind.clone()), ..Call::of(Outcome::Ignored) });
+            fixture.call_of(S, &Call { kind: Some(kind.clone()), ..Call::of(Outcome::Ignored) });
         }
-        assert_eq!(stand.state(S), state, "{reported} under {listed}");
+        assert_eq!(fixture.state(S), state, "{reported} under {listed}");
     }
 }

@@ -10,24 +10,24 @@ use breaker_core::policy::{Policy, Rate};
 use breaker_core::registry::Answer;
 use breaker_core::time::MonoTime;
 
-use crate::support::{S, Stand, half_of, local_override, three_in_a_row};
+use crate::support::{Fixture, S, half_of, local_override, three_in_a_row};
 
 const MINUTE: Option<MonoTime> = Some(MonoTime::from_millis(60_000));
 
-fn told(stand: &Stand) -> Vec<&'static str> {
+fn told(fixture: &Fixture) -> Vec<&'static str> {
     let exceeded = |notice: &Notice| match notice {
         Notice::Exceeded(reason) => Some(reason.code()),
         Notice::Changed(_) | Notice::Share { .. } | Notice::Cluster(_) => None,
     };
-    stand.notices.iter().filter_map(|(_, notice)| exceeded(notice)).collect()
+    fixture.notices.iter().filter_map(|(_, notice)| exceeded(notice)).collect()
 }
 
 #[test]
 fn forced_open_refuses_and_never_leaves_by_time_unless_given_an_end() {
-    let mut stand = Stand::new(three_in_a_row());
-    stand.operate(S, Action::ForceOpen(local_override(None)));
-    assert_eq!(stand.at_ms(86_400_000 * 365).advance().state(S), StateKind::ForcedOpen);
-    let refusal = stand.refused(S);
+    let mut fixture = Fixture::new(three_in_a_row());
+    fixture.operate(S, Action::ForceOpen(local_override(None)));
+    assert_eq!(fixture.at_ms(86_400_000 * 365).advance().state(S), StateKind::ForcedOpen);
+    let refusal = fixture.rejected(S);
     assert_eq!((refusal.state, refusal.reason.code(), refusal.retry_after), {
         (StateKind::ForcedOpen, "operator", None)
     });
@@ -35,52 +35,52 @@ fn forced_open_refuses_and_never_leaves_by_time_unless_given_an_end() {
 
 #[test]
 fn forced_open_with_an_end_says_when_and_goes_to_half_open_with_empty_windows() {
-    let mut stand = Stand::new(three_in_a_row());
-    stand.calls(S, Failure, 2).operate(S, Action::ForceOpen(local_override(MINUTE)));
-    assert_eq!(stand.refused(S).retry_after, Some(Duration::from_secs(60)));
-    assert_eq!(stand.at_ms(59_999).advance().state(S), StateKind::ForcedOpen);
-    assert_eq!(stand.at_ms(60_000).advance().state(S), StateKind::HalfOpen);
-    assert_eq!(stand.changes().last().expect("changed").reason.code(), "operator_hold_over");
-    stand.call(S, Success);
-    stand.calls(S, Failure, 2);
-    assert_eq!((stand.state(S), stand.counts(S).total), (StateKind::Closed, 2));
+    let mut fixture = Fixture::new(three_in_a_row());
+    fixture.calls(S, Failure, 2).operate(S, Action::ForceOpen(local_override(MINUTE)));
+    assert_eq!(fixture.rejected(S).retry_after, Some(Duration::from_secs(60)));
+    assert_eq!(fixture.at_ms(59_999).advance().state(S), StateKind::ForcedOpen);
+    assert_eq!(fixture.at_ms(60_000).advance().state(S), StateKind::HalfOpen);
+    assert_eq!(fixture.changes().last().expect("changed").reason.code(), "operator_hold_over");
+    fixture.call(S, Success);
+    fixture.calls(S, Failure, 2);
+    assert_eq!((fixture.state(S), fixture.counts(S).total), (StateKind::Closed, 2));
 }
 
 #[test]
 fn disabled_lets_all_through_records_nothing_and_goes_to_closed() {
-    let mut stand = Stand::new(three_in_a_row());
-    stand.calls(S, Failure, 3).operate(S, Action::Disable(local_override(MINUTE)));
-    stand.calls(S, Failure, 100);
-    assert_eq!(stand.state(S), StateKind::Disabled);
-    assert_eq!(stand.at_ms(60_000).advance().state(S), StateKind::Closed);
-    assert_eq!((stand.counts(S).total, told(&stand)), (0, vec![]));
+    let mut fixture = Fixture::new(three_in_a_row());
+    fixture.calls(S, Failure, 3).operate(S, Action::Disable(local_override(MINUTE)));
+    fixture.calls(S, Failure, 100);
+    assert_eq!(fixture.state(S), StateKind::Disabled);
+    assert_eq!(fixture.at_ms(60_000).advance().state(S), StateKind::Closed);
+    assert_eq!((fixture.counts(S).total, told(&fixture)), (0, vec![]));
 }
 
 #[test]
 fn metrics_only_records_never_refuses_and_goes_to_closed_with_an_empty_window() {
-    let mut stand = Stand::new(three_in_a_row());
-    stand.operate(S, Action::MetricsOnly(local_override(MINUTE)));
+    let mut fixture = Fixture::new(three_in_a_row());
+    fixture.operate(S, Action::MetricsOnly(local_override(MINUTE)));
     for _ in 0..100 {
-        let Answer::Granted(granted) = stand.ask(S) else { panic!("it never refuses") };
+        let Answer::Granted(granted) = fixture.ask(S) else { panic!("it never refuses") };
         assert_eq!(granted.how, Admission::Allowed);
-        assert!(stand.report(granted.permit, Failure).is_ok());
+        assert!(fixture.report(granted.permit, Failure).is_ok());
     }
-    assert_eq!((stand.state(S), stand.counts(S).failed), (StateKind::MetricsOnly, 100));
-    assert_eq!(told(&stand), ["consecutive_failures"], "once per crossing");
-    stand.at_ms(60_000).advance();
-    assert_eq!((stand.state(S), stand.counts(S).total), (StateKind::Closed, 0));
+    assert_eq!((fixture.state(S), fixture.counts(S).failed), (StateKind::MetricsOnly, 100));
+    assert_eq!(told(&fixture), ["consecutive_failures"], "once per crossing");
+    fixture.at_ms(60_000).advance();
+    assert_eq!((fixture.state(S), fixture.counts(S).total), (StateKind::Closed, 0));
 }
 
 // resilience4j tells of a crossing once and never again.
 #[test]
 fn metrics_only_tells_of_the_next_crossing_too() {
-    let mut stand = Stand::new(three_in_a_row());
-    stand
+    let mut fixture = Fixture::new(three_in_a_row());
+    fixture
         .operate(S, Action::MetricsOnly(local_override(None)))
         .calls(S, Failure, 4)
         .calls(S, Success, 1)
         .calls(S, Failure, 4);
-    assert_eq!(told(&stand).len(), 2);
+    assert_eq!(told(&fixture).len(), 2);
 }
 
 #[test]
@@ -88,68 +88,68 @@ fn metrics_only_tells_of_the_next_crossing_when_only_time_has_passed_between() {
     let mut policy = three_in_a_row();
     policy.conditions.failure_threshold = None;
     policy.conditions.failure_count = Some(1);
-    let mut stand = Stand::new(policy);
-    stand.operate(S, Action::MetricsOnly(local_override(None))).calls(S, Failure, 3);
-    assert_eq!(told(&stand).len(), 1);
-    stand.at_ms(10_000).calls(S, Failure, 3);
-    assert_eq!(told(&stand).len(), 2, "the window had emptied by itself");
+    let mut fixture = Fixture::new(policy);
+    fixture.operate(S, Action::MetricsOnly(local_override(None))).calls(S, Failure, 3);
+    assert_eq!(told(&fixture).len(), 1);
+    fixture.at_ms(10_000).calls(S, Failure, 3);
+    assert_eq!(told(&fixture).len(), 2, "the window had emptied by itself");
 }
 
 #[test]
 fn a_second_metrics_only_replaces_who_and_until_and_keeps_what_was_seen() {
-    let mut stand = Stand::new(half_of(10, 4));
-    stand.operate(S, Action::MetricsOnly(local_override(MINUTE))).calls(S, Failure, 4);
-    stand.operate(S, Action::MetricsOnly(local_override(None))).calls(S, Failure, 1);
-    assert_eq!((stand.counts(S).total, told(&stand).len()), (5, 1));
-    assert_eq!(stand.at_ms(60_000).advance().state(S), StateKind::MetricsOnly);
+    let mut fixture = Fixture::new(half_of(10, 4));
+    fixture.operate(S, Action::MetricsOnly(local_override(MINUTE))).calls(S, Failure, 4);
+    fixture.operate(S, Action::MetricsOnly(local_override(None))).calls(S, Failure, 1);
+    assert_eq!((fixture.counts(S).total, told(&fixture).len()), (5, 1));
+    assert_eq!(fixture.at_ms(60_000).advance().state(S), StateKind::MetricsOnly);
 }
 
 #[test]
 fn a_second_word_of_an_operator_replaces_the_first_and_its_end() {
-    let mut stand = Stand::new(three_in_a_row());
-    stand.operate(S, Action::ForceOpen(local_override(MINUTE)));
+    let mut fixture = Fixture::new(three_in_a_row());
+    fixture.operate(S, Action::ForceOpen(local_override(MINUTE)));
     let mut other = local_override(Some(MonoTime::from_millis(90_000)));
     other.uid = 0;
-    stand.operate(S, Action::ForceOpen(other.clone()));
-    let state = stand.registry.services().view(S).expect("tracked").breaker.state().clone();
+    fixture.operate(S, Action::ForceOpen(other.clone()));
+    let state = fixture.registry.services().view(S).expect("tracked").breaker.state().clone();
     assert_eq!(state.local_override(), Some(&other));
-    assert_eq!(stand.at_ms(60_000).advance().state(S), StateKind::ForcedOpen);
-    assert_eq!(stand.at_ms(90_000).advance().state(S), StateKind::HalfOpen);
+    assert_eq!(fixture.at_ms(60_000).advance().state(S), StateKind::ForcedOpen);
+    assert_eq!(fixture.at_ms(90_000).advance().state(S), StateKind::HalfOpen);
 }
 
 #[test]
 fn an_operators_state_beats_every_other_and_force_close_makes_it_automatic_again() {
-    let mut stand = Stand::new(three_in_a_row());
+    let mut fixture = Fixture::new(three_in_a_row());
     for action in [
         Action::ForceOpen(local_override(None)),
         Action::Disable(local_override(None)),
         Action::MetricsOnly(local_override(None)),
     ] {
-        for prepare in [Stand::open, Stand::half_open] {
-            prepare(&mut stand, S).operate(S, action.clone());
-            assert!(stand.registry.services().view(S).expect("tracked").breaker.state().local_override().is_some());
-            stand.at_ms(100).calls(S, Success, 5).at_ms(5_000).advance();
-            assert!(stand.registry.services().view(S).expect("tracked").breaker.state().local_override().is_some());
+        for prepare in [Fixture::open, Fixture::half_open] {
+            prepare(&mut fixture, S).operate(S, action.clone());
+            assert!(fixture.registry.services().view(S).expect("tracked").breaker.state().local_override().is_some());
+            fixture.at_ms(100).calls(S, Success, 5).at_ms(5_000).advance();
+            assert!(fixture.registry.services().view(S).expect("tracked").breaker.state().local_override().is_some());
         }
     }
-    stand.operate(S, Action::ForceClose(None)).calls(S, Failure, 3);
-    assert_eq!(stand.state(S), StateKind::Open);
+    fixture.operate(S, Action::ForceClose(None)).calls(S, Failure, 3);
+    assert_eq!(fixture.state(S), StateKind::Open);
 }
 
 #[test]
 fn a_word_with_an_end_already_past_ends_at_once() {
-    let mut stand = Stand::new(three_in_a_row());
-    stand.at_ms(1_000).operate(S, Action::Disable(local_override(Some(MonoTime::from_millis(1_000)))));
-    assert_eq!(stand.advance().state(S), StateKind::Closed);
+    let mut fixture = Fixture::new(three_in_a_row());
+    fixture.at_ms(1_000).operate(S, Action::Disable(local_override(Some(MonoTime::from_millis(1_000)))));
+    assert_eq!(fixture.advance().state(S), StateKind::Closed);
 }
 
 #[test]
 fn a_rejection_names_the_ancestor_that_refuses() {
-    let mut stand = Stand::new(three_in_a_row());
-    stand.operate("payments", Action::ForceOpen(local_override(None)));
-    let Answer::Rejected(rejected) = stand.ask("payments/a/b") else { panic!("an ancestor refuses") };
+    let mut fixture = Fixture::new(three_in_a_row());
+    fixture.operate("payments", Action::ForceOpen(local_override(None)));
+    let Answer::Rejected(rejected) = fixture.ask("payments/a/b") else { panic!("an ancestor refuses") };
     assert_eq!((rejected.service.as_str(), rejected.refusal.state), ("payments", StateKind::ForcedOpen));
-    let totals = stand.registry.services().view("payments/a/b").expect("tracked").totals;
+    let totals = fixture.registry.services().view("payments/a/b").expect("tracked").totals;
     assert_eq!((totals.rejected, totals.granted), (1, 0));
 }
 
@@ -158,57 +158,57 @@ fn a_rejection_names_the_ancestor_that_refuses() {
 fn what_lets_all_of_a_path_through_holds_though_an_ancestor_refuses() {
     let unenforced = Policy { enforce: Rate::percent(0), ..three_in_a_row() };
     for word in [Some(Action::Disable(local_override(None))), Some(Action::MetricsOnly(local_override(None))), None] {
-        let mut stand = Stand::new(Policy { max_concurrent: Some(1), ..three_in_a_row() });
+        let mut fixture = Fixture::new(Policy { max_concurrent: Some(1), ..three_in_a_row() });
         match word {
-            Some(word) => drop(stand.operate("shop/refunds", word)),
-            None => stand = Stand::new(three_in_a_row()).policy_for("shop/refunds", unenforced.clone()),
+            Some(word) => drop(fixture.operate("shop/refunds", word)),
+            None => fixture = Fixture::new(three_in_a_row()).policy_for("shop/refunds", unenforced.clone()),
         }
         for state in [StateKind::Open, StateKind::HalfOpen] {
             if state == StateKind::Open {
-                stand.open("shop")
+                fixture.open("shop")
             } else {
-                stand.half_open("shop")
+                fixture.half_open("shop")
             };
-            stand.permit("shop/refunds");
-            stand.permit("shop/refunds");
-            assert!(stand.would_allow("shop/refunds") && stand.call("shop/refunds/eu", Failure), "{state:?}");
-            assert_eq!(stand.state("shop"), state, "its calls decide nothing there");
+            fixture.permit("shop/refunds");
+            fixture.permit("shop/refunds");
+            assert!(fixture.would_allow("shop/refunds") && fixture.call("shop/refunds/eu", Failure), "{state:?}");
+            assert_eq!(fixture.state("shop"), state, "its calls decide nothing there");
         }
-        stand.open("shop");
-        let slot = stand.context(|registry, context| registry.locate(context, "shop/refunds"));
+        fixture.open("shop");
+        let slot = fixture.context(|registry, context| registry.locate(context, "shop/refunds"));
         let slot = slot.expect("served").expect("tracked").slot;
-        let outlook = stand.registry.services().outlook(stand.now, slot).expect("tracked");
+        let outlook = fixture.registry.services().outlook(fixture.now, slot).expect("tracked");
         assert_eq!(outlook.share, Rate::ALL, "clients are told the same");
-        assert_eq!(stand.refused("shop/orders").state, StateKind::Open, "its siblings are refused");
-        stand.operate("shop", Action::ForceOpen(local_override(None)));
-        assert_eq!(stand.refused("shop/refunds").state, StateKind::ForcedOpen, "an operator refuses all below");
-        assert!(!stand.would_allow("shop/refunds"));
+        assert_eq!(fixture.rejected("shop/orders").state, StateKind::Open, "its siblings are refused");
+        fixture.operate("shop", Action::ForceOpen(local_override(None)));
+        assert_eq!(fixture.rejected("shop/refunds").state, StateKind::ForcedOpen, "an operator refuses all below");
+        assert!(!fixture.would_allow("shop/refunds"));
     }
 }
 
 #[test]
 fn of_a_disabled_path_nothing_is_recorded_above_it() {
-    let mut stand = Stand::new(three_in_a_row());
-    stand.operate("shop/refunds", Action::Disable(local_override(None)));
-    stand.calls("shop/refunds", Failure, 15);
-    stand.report_unasked("shop/refunds", Failure);
-    assert_eq!((stand.state("shop"), stand.counts("shop").total), (StateKind::Closed, 0));
+    let mut fixture = Fixture::new(three_in_a_row());
+    fixture.operate("shop/refunds", Action::Disable(local_override(None)));
+    fixture.calls("shop/refunds", Failure, 15);
+    fixture.report_unasked("shop/refunds", Failure);
+    assert_eq!((fixture.state("shop"), fixture.counts("shop").total), (StateKind::Closed, 0));
 }
 
 #[test]
 fn a_refusal_names_the_level_that_refuses() {
     for by in ["shop", "shop/refunds", "shop/refunds/eu"] {
-        let mut stand = Stand::new(three_in_a_row());
-        stand.call("shop/refunds/eu", Success);
-        stand.open(by);
-        let Answer::Rejected(rejected) = stand.ask("shop/refunds/eu") else { panic!("{by} is open") };
+        let mut fixture = Fixture::new(three_in_a_row());
+        fixture.call("shop/refunds/eu", Success);
+        fixture.open(by);
+        let Answer::Rejected(rejected) = fixture.ask("shop/refunds/eu") else { panic!("{by} is open") };
         assert_eq!(rejected.service.as_str(), by);
-        let queried = stand.context(|registry, context| {
+        let queried = fixture.context(|registry, context| {
             registry.query(context.now, context.caller, "shop/refunds/eu", context.policies)
         });
         assert_eq!(queried.expect("served").expect_err("refused").service.as_str(), by);
-        let slot = stand.context(|registry, context| registry.locate(context, "shop/refunds/eu"));
+        let slot = fixture.context(|registry, context| registry.locate(context, "shop/refunds/eu"));
         let slot = slot.expect("served").expect("tracked").slot;
-        assert_eq!(stand.registry.services().outlook(stand.now, slot).expect("tracked").by.as_str(), by);
+        assert_eq!(fixture.registry.services().outlook(fixture.now, slot).expect("tracked").by.as_str(), by);
     }
 }

@@ -26,7 +26,7 @@ fn overload_settles_at_capacity_and_never_becomes_the_baseline() {
             );
         }
         traffic.run(30, HEALTHY);
-        assert_eq!(traffic.stand.state(S), Closed, "{work_ms} ms");
+        assert_eq!(traffic.fixture.state(S), Closed, "{work_ms} ms");
     }
 }
 
@@ -34,7 +34,7 @@ fn overload_settles_at_capacity_and_never_becomes_the_baseline() {
 fn a_service_that_is_only_slower_loses_no_call() {
     for (rate, work_ms) in [(0.5, 300.0), (5.0, 300.0), (40.0, 160.0), (240.0, 360.0)] {
         let served = Traffic::new(Policy::default(), rate, 1_000).run(60, slower(work_ms));
-        assert_eq!(served.refused, 0, "{rate}/s");
+        assert_eq!(served.rejected, 0, "{rate}/s");
     }
 }
 
@@ -45,7 +45,7 @@ fn one_that_is_slower_after_an_outage_gets_all_calls_again() {
         traffic.run(5, DEAD);
         traffic.run(healthy_seconds, HEALTHY);
         assert_eq!(traffic.run(8, slower(work_ms)).trips, 0);
-        assert_eq!(traffic.run(30, slower(work_ms)).refused, 0, "{work_ms} ms after {healthy_seconds} s");
+        assert_eq!(traffic.run(30, slower(work_ms)).rejected, 0, "{work_ms} ms after {healthy_seconds} s");
     }
 }
 
@@ -57,7 +57,7 @@ fn the_limit_does_not_misfire_at_low_traffic() {
         traffic.run(8, HEALTHY);
         // Some calls take as long as their timeout.
         let served = traffic.run(300, Behaviour { hangs: 0.05, ..HEALTHY });
-        assert_eq!((served.refused, traffic.stand.state(S)), (0, Closed), "{rate}/s");
+        assert_eq!((served.rejected, traffic.fixture.state(S)), (0, Closed), "{rate}/s");
     }
 }
 

@@ -8,29 +8,29 @@ use breaker_core::outcome::Outcome::{Success, Throttled};
 use breaker_core::policy::{Policy, Recovery};
 use breaker_core::reason::Reason;
 
-use crate::support::{S, Stand};
+use crate::support::{Fixture, S};
 
 fn asking(seconds: u64) -> Call {
     Call { retry_after: Some(Duration::from_secs(seconds)), ..Call::of(Throttled) }
 }
 
-fn tripped(recovery: Recovery, seconds: u64) -> Stand {
-    let mut stand = Stand::new(Policy { recovery, ..Policy::default() });
-    while stand.call_of(S, &asking(seconds)) {}
-    stand
+fn tripped(recovery: Recovery, seconds: u64) -> Fixture {
+    let mut fixture = Fixture::new(Policy { recovery, ..Policy::default() });
+    while fixture.call_of(S, &asking(seconds)) {}
+    fixture
 }
 
 /// Asks every `gap_ms` until a call is allowed, and returns how long that took.
-fn waited_ms(stand: &mut Stand, gap_ms: u64, call: &Call) -> u64 {
-    (1..).find(|_| stand.wait_ms(gap_ms).call_of(S, call)).expect("it is endless") * gap_ms
+fn waited_ms(fixture: &mut Fixture, gap_ms: u64, call: &Call) -> u64 {
+    (1..).find(|_| fixture.wait_ms(gap_ms).call_of(S, call)).expect("it is endless") * gap_ms
 }
 
 #[test]
 fn the_wait_is_what_the_service_asked_for_however_many_calls_there_are() {
     for gap_ms in [1, 550] {
-        let mut stand = tripped(Recovery::Adaptive, 2);
-        assert!((2_000..=2_200).contains(&waited_ms(&mut stand, gap_ms, &asking(5))));
-        assert!((5_000..=5_500).contains(&waited_ms(&mut stand, gap_ms, &Call::of(Success))));
+        let mut fixture = tripped(Recovery::Adaptive, 2);
+        assert!((2_000..=2_200).contains(&waited_ms(&mut fixture, gap_ms, &asking(5))));
+        assert!((5_000..=5_500).contains(&waited_ms(&mut fixture, gap_ms, &Call::of(Success))));
     }
 }
 
@@ -45,18 +45,18 @@ fn the_wait_is_capped_and_a_fixed_one_is_kept() {
 
 #[test]
 fn one_answer_refuses_nothing_and_does_not_delay_a_later_outage() {
-    let mut stand = Stand::new(Policy::default());
-    stand.call_of(S, &asking(30));
-    assert!(stand.call(S, Success) && stand.state(S) == Closed);
-    while stand.call(S, Throttled) {}
-    assert!(waited_ms(&mut stand, 10, &Call::of(Success)) <= 200);
+    let mut fixture = Fixture::new(Policy::default());
+    fixture.call_of(S, &asking(30));
+    assert!(fixture.call(S, Success) && fixture.state(S) == Closed);
+    while fixture.call(S, Throttled) {}
+    assert!(waited_ms(&mut fixture, 10, &Call::of(Success)) <= 200);
 }
 
 #[test]
 fn the_first_probe_names_the_wait_that_has_ended() {
     for gap_ms in [1, 550] {
-        let mut stand = tripped(Recovery::Adaptive, 2);
-        waited_ms(&mut stand, gap_ms, &Call::of(Success));
-        assert!(stand.changes().iter().any(|change| change.reason == Reason::RetryAfterOver), "{gap_ms}");
+        let mut fixture = tripped(Recovery::Adaptive, 2);
+        waited_ms(&mut fixture, gap_ms, &Call::of(Success));
+        assert!(fixture.changes().iter().any(|change| change.reason == Reason::RetryAfterOver), "{gap_ms}");
     }
 }

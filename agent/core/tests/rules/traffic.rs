@@ -12,10 +12,10 @@ use breaker_core::time::MonoTime;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
-use crate::support::{S, Stand, settings};
+use crate::support::{Fixture, S, settings};
 
 pub(crate) struct Traffic {
-    pub(crate) stand: Stand,
+    pub(crate) fixture: Fixture,
     /// Calls a second.
     rate: f64,
     rng: StdRng,
@@ -42,7 +42,7 @@ pub(crate) struct Behaviour {
 pub(crate) struct Served {
     pub(crate) good: u64,
     pub(crate) failed: u64,
-    pub(crate) refused: u64,
+    pub(crate) rejected: u64,
     pub(crate) trips: usize,
 }
 
@@ -55,7 +55,7 @@ impl Traffic {
     /// Starts with ten healthy seconds.
     pub(crate) fn new(policy: Policy, rate: f64, workers: usize) -> Self {
         let mut traffic = Self {
-            stand: Stand::with(policy, Settings { permits_max: 10_000, open_ends: OpenEnds::InTime, ..settings() }),
+            fixture: Fixture::with(policy, Settings { permits_max: 10_000, open_ends: OpenEnds::InTime, ..settings() }),
             rate,
             rng: StdRng::seed_from_u64(1),
             next: MonoTime::START,
@@ -69,29 +69,29 @@ impl Traffic {
 
     pub(crate) fn run(&mut self, seconds: u64, behaviour: Behaviour) -> Served {
         let (mut served, until) = (Served::default(), self.next + Duration::from_secs(seconds));
-        self.stand.notices.clear();
+        self.fixture.notices.clear();
         while self.next < until {
             while let Some(ended) = self.in_flight.first_entry().filter(|first| first.key().0 <= self.next) {
                 let ((at, _), (permit, call)) = ended.remove_entry();
-                self.stand.now = at;
-                self.stand.report_call(permit, &call).expect("its permit is in flight");
+                self.fixture.now = at;
+                self.fixture.report_call(permit, &call).expect("its permit is in flight");
             }
-            self.stand.now = self.next;
+            self.fixture.now = self.next;
             self.next = self.next + Duration::from_secs_f64(-(1.0 - self.rng.random::<f64>()).ln() / self.rate);
-            let Answer::Granted(granted) = self.stand.ask(S) else {
-                served.refused += 1;
+            let Answer::Granted(granted) = self.fixture.ask(S) else {
+                served.rejected += 1;
                 continue;
             };
             let (outcome, took) = self.serve(behaviour);
             *(if outcome == Outcome::Success { &mut served.good } else { &mut served.failed }) += 1;
             let call = Call { duration: Some(took), ..Call::of(outcome) };
-            self.in_flight.insert((self.stand.now + took, granted.permit.as_u64()), (granted.permit, call));
+            self.in_flight.insert((self.fixture.now + took, granted.permit.as_u64()), (granted.permit, call));
         }
-        Served { trips: self.stand.notices.iter().filter(|(_, notice)| notice.opening().is_some()).count(), ..served }
+        Served { trips: self.fixture.notices.iter().filter(|(_, notice)| notice.trip().is_some()).count(), ..served }
     }
 
     fn serve(&mut self, behaviour: Behaviour) -> (Outcome, Duration) {
-        let second = self.stand.now.count_of(Duration::from_secs(1));
+        let second = self.fixture.now.count_of(Duration::from_secs(1));
         self.used = (second, if second == self.used.0 { self.used.1 + 1 } else { 1 });
         if self.used.1 > behaviour.quota {
             return (Outcome::Throttled, Duration::from_millis(4));
@@ -102,7 +102,7 @@ impl Traffic {
         if self.rng.random_bool(behaviour.hangs) {
             return (Outcome::Timeout, TIMEOUT);
         }
-        let (now, worker) = (self.stand.now, self.free.iter_mut().min().expect("there are workers"));
+        let (now, worker) = (self.fixture.now, self.free.iter_mut().min().expect("there are workers"));
         *worker = now.max(*worker) + Duration::from_secs_f64(behaviour.work_ms * self.rng.random_range(0.5..1.5) / 1e3);
         if worker.since(now) > TIMEOUT { (Outcome::Timeout, TIMEOUT) } else { (Outcome::Success, worker.since(now)) }
     }

@@ -15,27 +15,27 @@ use breaker_core::services::OpenEnds;
 use breaker_core::services::inheritance::{Inheritance, RecursiveOverride};
 use breaker_core::time::{Moment, MonoTime};
 
-use crate::support::{S, Stand, local_override, settings, three_in_a_row};
+use crate::support::{Fixture, S, local_override, settings, three_in_a_row};
 
 /// Room for four services.
-fn in_time(policy: Policy) -> Stand {
-    Stand::with(policy, Settings { open_ends: OpenEnds::InTime, ..settings() })
+fn in_time(policy: Policy) -> Fixture {
+    Fixture::with(policy, Settings { open_ends: OpenEnds::InTime, ..settings() })
 }
 
-fn tripped(policy: Policy, names: &[&str]) -> Stand {
-    let mut stand = in_time(policy);
+fn tripped(policy: Policy, names: &[&str]) -> Fixture {
+    let mut fixture = in_time(policy);
     for name in names {
-        stand.calls(name, Failure, 3);
+        fixture.calls(name, Failure, 3);
     }
-    stand
+    fixture
 }
 
-fn restarted(before: &Stand, away: Duration) -> Stand {
-    let mut stand = in_time(three_in_a_row());
+fn restarted(before: &Fixture, away: Duration) -> Fixture {
+    let mut fixture = in_time(three_in_a_row());
     for kept in before.registry.services().kept(before.now, None, 10).0 {
-        stand.context(|registry, context| registry.restore(context, kept, away));
+        fixture.context(|registry, context| registry.restore(context, kept, away));
     }
-    stand
+    fixture
 }
 
 fn name() -> ServiceName {
@@ -46,39 +46,39 @@ const DEAD: [&str; 4] = ["a", "b", "c", "d"];
 
 #[test]
 fn after_an_override_it_closes_after_ten_seconds_without_calls() {
-    let mut stand = in_time(three_in_a_row());
-    stand.operate(S, Action::ForceOpen(local_override(Some(MonoTime::from_millis(2_000)))));
-    assert_eq!(stand.at_ms(11_999).advance().state(S), StateKind::HalfOpen);
-    assert_eq!(stand.at_ms(12_000).advance().state(S), StateKind::Closed);
-    assert_eq!(stand.registry.deadline(), None);
+    let mut fixture = in_time(three_in_a_row());
+    fixture.operate(S, Action::ForceOpen(local_override(Some(MonoTime::from_millis(2_000)))));
+    assert_eq!(fixture.at_ms(11_999).advance().state(S), StateKind::HalfOpen);
+    assert_eq!(fixture.at_ms(12_000).advance().state(S), StateKind::Closed);
+    assert_eq!(fixture.registry.deadline(), None);
 }
 
 #[test]
 fn after_an_override_the_maximum_wait_opens_nothing_if_no_call_was_tried() {
     let mut policy = three_in_a_row();
     policy.half_open.max_wait = Duration::from_secs(3);
-    let mut stand = in_time(policy);
-    stand.operate(S, Action::ForceOpen(local_override(Some(MonoTime::from_millis(2_000)))));
-    assert_eq!(stand.at_ms(5_000).advance().state(S), StateKind::Closed);
+    let mut fixture = in_time(policy);
+    fixture.operate(S, Action::ForceOpen(local_override(Some(MonoTime::from_millis(2_000)))));
+    assert_eq!(fixture.at_ms(5_000).advance().state(S), StateKind::Closed);
 }
 
 #[test]
 fn a_failing_health_check_keeps_it_open_and_it_closes_when_that_stops() {
-    let mut stand = in_time(three_in_a_row());
+    let mut fixture = in_time(three_in_a_row());
     for second in 0..4_000 {
         let reason = Reason::ChecksFail { failed: 3, hosts: 1 };
-        stand.at_ms(second * 1_000).context(|registry, context| registry.pings_fail(context, &name(), reason));
+        fixture.at_ms(second * 1_000).context(|registry, context| registry.pings_fail(context, &name(), reason));
     }
-    assert_eq!(stand.path_of_states(), [(StateKind::Closed, StateKind::Open)]);
-    assert_eq!(stand.wait_ms(10_000).advance().state(S), StateKind::Closed);
+    assert_eq!(fixture.path_of_states(), [(StateKind::Closed, StateKind::Open)]);
+    assert_eq!(fixture.wait_ms(10_000).advance().state(S), StateKind::Closed);
 }
 
 #[test]
 fn a_successful_ping_closes_only_an_unused_breaker() {
-    let mut stand = tripped(three_in_a_row(), &[S]);
+    let mut fixture = tripped(three_in_a_row(), &[S]);
     for (ms, state) in [(9_999, StateKind::HalfOpen), (10_000, StateKind::Closed)] {
-        stand.at_ms(ms).context(|registry, context| registry.ping_succeeded(context, &name()));
-        assert_eq!(stand.state(S), state, "{ms}");
+        fixture.at_ms(ms).context(|registry, context| registry.ping_succeeded(context, &name()));
+        assert_eq!(fixture.state(S), state, "{ms}");
     }
 }
 
@@ -95,78 +95,78 @@ fn after_a_crash_peers_and_applications_get_ten_seconds_to_report() {
     let mut before = in_time(three_in_a_row());
     before.operate(S, Action::ForceOpen(local_override(Some(MonoTime::from_millis(2_000)))));
     before.at_ms(3_000).advance();
-    let mut stand = restarted(&before, Duration::from_secs(50));
-    let restored = stand.registry.services().view(S).expect("it was restored");
+    let mut fixture = restarted(&before, Duration::from_secs(50));
+    let restored = fixture.registry.services().view(S).expect("it was restored");
     assert_eq!(restored.reason_to_close(MonoTime::from_millis(100), Elsewhere::Healthy), None);
     for (ms, is_closed) in [(100, false), (9_999, false), (10_000, true)] {
-        stand.at_ms(ms).context(|registry, context| registry.update_members(context, Vec::new()));
-        assert_eq!(stand.state(S) == StateKind::Closed, is_closed, "{ms}");
+        fixture.at_ms(ms).context(|registry, context| registry.update_members(context, Vec::new()));
+        assert_eq!(fixture.state(S) == StateKind::Closed, is_closed, "{ms}");
     }
 }
 
 #[test]
 fn a_restarted_peer_that_is_open_without_calls_does_not_outweigh_a_failing_health_check() {
-    let (mut stand, host) = (in_time(three_in_a_row()), HostId::new("peer"));
+    let (mut fixture, host) = (in_time(three_in_a_row()), HostId::new("peer"));
     let member =
         HostView { host: host.clone(), incarnation: 1, last_contact: Duration::ZERO, liveness: Liveness::Live };
     let report =
         PeerReport { host, incarnation: 1, age: Duration::ZERO, digest: FailureDigest::of(name(), StateKind::Open) };
-    stand.context(|registry, context| {
+    fixture.context(|registry, context| {
         registry.update_members(context, vec![member]);
         registry.receive(context, &report, Channel::State);
         registry.pings_fail(context, &name(), Reason::ChecksFail { failed: 3, hosts: 1 });
     });
-    assert_eq!(stand.state(S), StateKind::Open);
+    assert_eq!(fixture.state(S), StateKind::Open);
 }
 
 #[test]
 fn names_that_tripped_and_vanished_make_room_after_a_minute_even_within_their_open_time() {
     let mut policy = three_in_a_row();
     (policy.recovery_timeout, policy.backoff.max) = (Duration::from_secs(600), Duration::from_secs(600));
-    let mut stand = tripped(policy, &DEAD);
-    assert_eq!(stand.at_ms(59_999).ask(S), Answer::Untracked);
-    stand.refused("a");
-    stand.at_ms(60_000).calls("x/y/z", Failure, 3).refused("x/y/z");
-    assert_eq!(stand.state("a"), StateKind::Open, "it is still in use");
+    let mut fixture = tripped(policy, &DEAD);
+    assert_eq!(fixture.at_ms(59_999).ask(S), Answer::Untracked);
+    fixture.rejected("a");
+    fixture.at_ms(60_000).calls("x/y/z", Failure, 3).rejected("x/y/z");
+    assert_eq!(fixture.state("a"), StateKind::Open, "it is still in use");
 }
 
 #[test]
 fn names_that_were_saved_long_ago_make_room_at_once() {
-    let mut stand = restarted(&tripped(three_in_a_row(), &DEAD), Duration::from_secs(60 * 86_400));
-    stand.calls(S, Failure, 3).refused(S);
+    let mut fixture = restarted(&tripped(three_in_a_row(), &DEAD), Duration::from_secs(60 * 86_400));
+    fixture.calls(S, Failure, 3).rejected(S);
 }
 
 #[test]
 fn services_in_use_do_not_evict_each_other_while_abandoned_ones_remain() {
-    let mut stand = tripped(three_in_a_row(), &DEAD[1..]);
-    stand.at_ms(100_000);
+    let mut fixture = tripped(three_in_a_row(), &DEAD[1..]);
+    fixture.at_ms(100_000);
     for _ in 0..3 {
-        stand.calls("x", Failure, 1).calls("y", Failure, 1);
+        fixture.calls("x", Failure, 1).calls("y", Failure, 1);
     }
-    assert_eq!([stand.state("x"), stand.state("y")], [StateKind::Open; 2]);
+    assert_eq!([fixture.state("x"), fixture.state("y")], [StateKind::Open; 2]);
 }
 
 #[test]
 fn a_new_instance_does_not_evict_its_own_service_or_an_override() {
-    let mut stand = tripped(three_in_a_row(), &[S]);
+    let mut fixture = tripped(three_in_a_row(), &[S]);
     for name in &DEAD[1..] {
-        stand.operate(name, Action::ForceOpen(local_override(None)));
+        fixture.operate(name, Action::ForceOpen(local_override(None)));
     }
-    stand.at_ms(100_000).ask("payments/a");
-    assert!(DEAD[1..].iter().chain(&[S]).all(|name| stand.state(name) != StateKind::Closed));
+    fixture.at_ms(100_000).ask("payments/a");
+    assert!(DEAD[1..].iter().chain(&[S]).all(|name| fixture.state(name) != StateKind::Closed));
 }
 
 #[test]
 fn inherited_overrides_leave_room_for_other_services() {
-    let mut stand = in_time(three_in_a_row());
+    let mut fixture = in_time(three_in_a_row());
     let action = Some(Action::Disable(LocalOverride { uid: 0, reason: None, until: None }));
-    let disabled = RecursiveOverride { issued: Moment::before(stand.now, Duration::ZERO), action };
+    let disabled = RecursiveOverride { issued: Moment::before(fixture.now, Duration::ZERO), action };
     let mut inheritance = Inheritance::default();
     inheritance.recursive.insert(ServiceName::parse("api").expect("a name"), disabled.into());
-    stand.context(|registry, context| registry.set_inheritance(context, inheritance));
+    fixture.context(|registry, context| registry.set_inheritance(context, inheritance));
     for name in ["api/1", "api/2", "api/3", "api/4", "other", "api/1"] {
-        stand.calls(name, Failure, 3);
-        let state = stand.registry.services().view(name).expect("it is tracked").state();
+        fixture.calls(name, Failure, 3);
+        let state = fixture.registry.services().view(name).expect("it is tracked").state();
         assert_eq!(state, if name == "other" { StateKind::Open } else { StateKind::Disabled }, "{name}");
     }
 }

@@ -30,7 +30,7 @@ use breaker_core::time::MonoTime;
 use dice::Dice;
 
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) struct Stand {
+pub(crate) struct Fixture {
     pub(crate) registry: Registry,
     pub(crate) notices: Vec<(ServiceName, Notice)>,
     pub(crate) effects: Effects,
@@ -58,14 +58,14 @@ pub(crate) const S: &str = "payments";
 /// The connection of tests that need only one.
 pub(crate) const CLIENT: Holder = Holder::Connection(1);
 
-impl Stand {
+impl Fixture {
     /// With room for all, and Open ending only on an acquire.
     pub(crate) fn new(policy: Policy) -> Self {
         Self::with(policy, Settings { services_max: 10_000, permits_max: 10_000, ..settings() })
     }
 
     pub(crate) fn with(policy: Policy, mut settings: Settings) -> Self {
-        mutants::mutate(&mut settings.cluster.guards);
+        mutants::mutate(&mut settings.cluster.switches);
         Self {
             registry: Registry::new(settings),
             notices: Vec::new(),
@@ -132,7 +132,7 @@ impl Stand {
         }
     }
 
-    /// As [`Stand::permit`], for a caller that disconnects at once and may come back to report.
+    /// As [`Fixture::permit`], for a caller that disconnects at once and may come back to report.
     pub(crate) fn detached(&mut self, service: &str) -> PermitId {
         match self.ask_as(service, Holder::User(1), None) {
             Answer::Granted(granted) => granted.permit,
@@ -141,7 +141,7 @@ impl Stand {
     }
 
     /// Asks for a call that must be refused.
-    pub(crate) fn refused(&mut self, service: &str) -> Refusal {
+    pub(crate) fn rejected(&mut self, service: &str) -> Refusal {
         match self.ask(service) {
             Answer::Rejected(rejected) => rejected.refusal,
             other => panic!("{service} at {:?} should have been refused: {other:?}", self.now),

@@ -2,7 +2,7 @@
 
 use std::cell::Cell;
 
-use breaker_core::guards::Guards;
+use breaker_core::switches::RuleSwitches;
 
 thread_local! {
     static SWITCHED_OFF: Cell<Option<&'static str>> = const { Cell::new(None) };
@@ -23,15 +23,15 @@ macro_rules! needs_rule {
 }
 
 pub(crate) fn assert_fails_without(rule: &'static str, test: fn()) {
-    assert!(Guards::NAMES.contains(&rule), "{rule} is not a rule");
+    assert!(RuleSwitches::NAMES.contains(&rule), "{rule} is not a rule");
     SWITCHED_OFF.set(Some(rule));
     let result = std::panic::catch_unwind(test);
     SWITCHED_OFF.set(None);
     assert!(result.is_err(), "the test passes without {rule}");
 }
 
-pub(super) fn mutate(guards: &mut Guards) {
-    if let Some(is_on) = SWITCHED_OFF.get().and_then(|rule| guards.named(rule)) {
+pub(super) fn mutate(switches: &mut RuleSwitches) {
+    if let Some(is_on) = SWITCHED_OFF.get().and_then(|rule| switches.named(rule)) {
         *is_on = false;
     }
 }

@@ -15,7 +15,7 @@ use std::time::Duration;
 
 use breaker_agent::clock::Clock;
 use breaker_agent::config::{Config, Given, GivenBy, Overrides};
-use breaker_agent::core::guards::Guards;
+use breaker_agent::core::switches::RuleSwitches;
 use breaker_agent::daemon::{self, GossipSeam, Seams};
 use breaker_agent::datagram::{Datagrams, Udp};
 use breaker_agent::driver::Identity;
@@ -142,7 +142,7 @@ fn agent(
             operators: Default::default(),
         },
         clock: Clock::of_host(),
-        guards: Guards::ON,
+        switches: RuleSwitches::ON,
         observer: None,
         page: Page::create().ok(),
         http,

@@ -22,7 +22,7 @@ use std::sync::Arc;
 use breaker_agent::checks;
 use breaker_agent::clock::{self, Clock};
 use breaker_agent::config::{Config, FleetSettings, Given, GivenBy, GossipSettings, Overrides, Source};
-use breaker_agent::core::guards::Guards;
+use breaker_agent::core::switches::RuleSwitches;
 use breaker_agent::daemon::{self, GossipSeam, Reload, Runner, Seams};
 use breaker_agent::datagram::{Datagrams, Udp};
 use breaker_agent::driver::{Identity, LogFilter};
@@ -166,7 +166,7 @@ pub(crate) fn run(
                 fleet,
                 identity,
                 clock: Clock::of_host(),
-                guards: Guards::ON,
+                switches: RuleSwitches::ON,
                 observer: None,
                 page: page(),
                 http,

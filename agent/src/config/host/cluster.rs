@@ -12,7 +12,7 @@ use crate::core::calls::spans::{SPANS, span};
 use crate::core::policy::Authority;
 
 use super::source::Sourced;
-use crate::config::policy::keywords::OpeningWait;
+use crate::config::policy::keywords::ClusterRecoveryTimeout;
 use crate::config::yaml::error::Findings;
 use crate::config::yaml::section::{Found, one_of};
 use crate::config::yaml::setting::{ScalarSetting, Shown, Wrong};
@@ -46,7 +46,7 @@ impl ClusterSettings {
         settings.authority = Sourced::read(&section, "authority", settings.authority.value, findings, |word| word);
         settings.sustained = Sourced::read(&section, "sustained", settings.sustained.value, findings, |span| span);
         settings.recovery_timeout =
-            Sourced::read(&section, "recovery_timeout", RECOVERY, findings, |wait: OpeningWait| wait.0);
+            Sourced::read(&section, "recovery_timeout", RECOVERY, findings, |wait: ClusterRecoveryTimeout| wait.0);
         settings
     }
 }

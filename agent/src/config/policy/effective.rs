@@ -133,7 +133,7 @@ fn policy(layer: &Layer) -> Policy {
         enforce: or(&layer.enforce, default.enforce),
         is_global: or(&layer.global, default.is_global),
         authority: layer.authority.as_ref().map(|written| written.value),
-        opening_wait: layer.opening_wait.as_ref().map(|written| written.value.0),
+        cluster_recovery_timeout: layer.cluster_recovery_timeout.as_ref().map(|written| written.value.0),
         detection: or(&layer.detection, default.detection),
         latency_warn: or(&layer.latency_warn, default.latency_warn),
         latency_critical: or(&layer.latency_critical, default.latency_critical),

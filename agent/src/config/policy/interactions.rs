@@ -115,11 +115,13 @@ impl Interactions<'_> {
                 "does not delay a cluster trip on the combined error rate; failure_criteria.sustained does",
             ),
             (
-                self.most_specific(layer.wait_keys()).filter(|_| has_openings && layer.opening_wait.is_none()),
+                self.most_specific(layer.wait_keys())
+                    .filter(|_| has_openings && layer.cluster_recovery_timeout.is_none()),
                 "does not set the wait after a cluster trip; circuit_breaker.cluster.recovery_timeout does",
             ),
             (
-                written_key(&layer.opening_wait, &["cluster", "recovery_timeout"]).filter(|_| !has_openings),
+                written_key(&layer.cluster_recovery_timeout, &["cluster", "recovery_timeout"])
+                    .filter(|_| !has_openings),
                 "has no effect where gossip is off or cluster.authority is not authoritative",
             ),
         ]

@@ -17,7 +17,7 @@ use crate::config::yaml::tree::{Scalar, ScalarKind, quoted};
 use crate::config::yaml::unit::{Between, millis};
 
 /// How long an opening is Open.
-pub(crate) type OpeningWait = Between<{ millis(RECOVERY_MIN) }, { millis(RECOVERY_MAX) }>;
+pub(crate) type ClusterRecoveryTimeout = Between<{ millis(RECOVERY_MIN) }, { millis(RECOVERY_MAX) }>;
 
 /// How long or how many calls a window is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -19,7 +19,7 @@ use crate::core::policy::{
 
 use super::fallback::Fallback;
 use super::health_check::CheckTemplate;
-use super::keywords::{OpeningWait, WindowSize, WindowType};
+use super::keywords::{ClusterRecoveryTimeout, WindowSize, WindowType};
 use super::rate_limit::LimitAtDepth;
 use super::tuning::Tuning;
 use crate::config::yaml::error::{Findings, Position};
@@ -150,7 +150,7 @@ layer! {
     backoff_max: Duration = ["backoff", "max"];
     jitter: Jitter = ["backoff", "jitter"];
     authority: Authority = ["cluster", "authority"];
-    opening_wait: OpeningWait = ["cluster", "recovery_timeout"];
+    cluster_recovery_timeout: ClusterRecoveryTimeout = ["cluster", "recovery_timeout"];
     latency_warn: Option<LatencyLimit> = ["latency", "warn"];
     latency_critical: Option<LatencyLimit> = ["latency", "critical"];
     metrics_enabled: bool = ["monitoring", "metrics_enabled"];

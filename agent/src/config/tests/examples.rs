@@ -176,7 +176,7 @@ fn every_key_of_a_policy_reaches_it() {
         enforce: Rate::from_ppm(125_000).unwrap(),
         is_global: true,
         authority: Some(Authority::Accelerate),
-        opening_wait: Some(SECONDS(4)),
+        cluster_recovery_timeout: Some(SECONDS(4)),
         detection: Some(Sensitivity { false_trip_every: SECONDS(90 * 86_400), deploy_failures: 1 }),
         latency_warn: Some(LatencyLimit { quantile: Quantile::P95, at_most: Duration::from_millis(500) }),
         latency_critical: Some(LatencyLimit { quantile: Quantile::P99, at_most: SECONDS(2) }),

@@ -121,7 +121,7 @@ services:
   pay: {circuit_breaker: {cluster: {authority: advisory}}}
   pay/*: {circuit_breaker: {cluster: {recovery_timeout: 5s}}}";
     let config = load(text);
-    let keys = |service| (policy(&config, service).authority, policy(&config, service).opening_wait);
+    let keys = |service| (policy(&config, service).authority, policy(&config, service).cluster_recovery_timeout);
     assert_eq!(keys("other"), (None, None));
     assert_eq!(keys("pay/a"), (Some(Authority::Advisory), Some(Duration::from_secs(5))));
 

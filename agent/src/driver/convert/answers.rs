@@ -18,7 +18,7 @@ use crate::core::outcome::Call;
 use crate::core::policy::Rate;
 use crate::core::reason::Reason;
 use crate::core::registry::{Granted, ReportFate};
-use crate::core::services::{OpeningView, Rejected, Service, Services, Unserved};
+use crate::core::services::{ClusterTripView, Rejected, Service, Services, Unserved};
 use crate::core::time::MonoTime;
 use crate::encoding::{micros, millis, millis_up, reason, state};
 use crate::mail::ReportFields;
@@ -55,20 +55,20 @@ pub fn failure(code: FailureCode, text: String) -> Failure {
 
 /// Builds a rejection. `opening` is the opening that the refusing service is in, if any.
 pub fn rejection(now: MonoTime, services: &Services, rejected: &Rejected) -> Rejection {
-    let opening = services.opening_view(now, rejected.service.as_str());
-    rejection_in(rejected, services.explain(rejected), opening.as_ref())
+    let cluster_trip = services.cluster_trip_view(now, rejected.service.as_str());
+    rejection_in(rejected, services.explain(rejected), cluster_trip.as_ref())
 }
 
-pub fn rejection_in(rejected: &Rejected, text: String, opening: Option<&OpeningView>) -> Rejection {
+pub fn rejection_in(rejected: &Rejected, text: String, cluster_trip: Option<&ClusterTripView>) -> Rejection {
     let Refusal { state: kind, reason: why, retry_after } = &rejected.refusal;
     Rejection {
         service: rejected.service.to_string(),
         state: state(*kind),
         reason: WireReason { code: why.code().to_owned(), text },
-        evidence: evidence::whose(*kind, opening),
+        evidence: evidence::whose(*kind, cluster_trip),
         retry_after_ms: retry_after.map(millis_up),
-        number: opening.map(|opening| opening.stay.number),
-        judged: opening.map(|opening| evidence::judgement(&opening.entered_by)),
+        number: cluster_trip.map(|cluster_trip| cluster_trip.participation.number),
+        judged: cluster_trip.map(|cluster_trip| evidence::judgement(&cluster_trip.entered_by)),
     }
 }
 
@@ -97,7 +97,7 @@ pub fn fallback(written: Option<&Fallback>, version: u16) -> FallbackRule {
 pub fn standing(how: Admission) -> Standing {
     match how {
         Admission::Allowed => Standing::Allowed,
-        Admission::WouldRefuse => Standing::WouldRefuse,
+        Admission::WouldReject => Standing::WouldRefuse,
     }
 }
 
@@ -122,7 +122,7 @@ pub fn service(now: MonoTime, view: &Service) -> ServiceStatus {
         service: view.name.to_string(),
         state: state(view.state()),
         since_ms: millis(now.since(view.breaker.since())),
-        retry_after_ms: breaker.state().refuses_until().max(asked).map(|until| millis_up(until.since(now))),
+        retry_after_ms: breaker.state().open_until().max(asked).map(|until| millis_up(until.since(now))),
         reason: view
             .application_reason(now)
             .or_else(|| limit(view))
@@ -144,7 +144,7 @@ pub fn service(now: MonoTime, view: &Service) -> ServiceStatus {
         window: window(now, breaker),
         granted: totals.granted,
         rejected: totals.rejected,
-        would_refuse: totals.would_refuse,
+        would_refuse: totals.would_reject,
         dropped: totals.dropped,
         in_flight: view.in_flight,
         cluster: None,
@@ -243,15 +243,17 @@ pub(crate) fn endless() -> Failure {
 /// The progress of a service's automatic recovery, if it is in one.
 pub(crate) fn recovery(now: MonoTime, view: &Service) -> Option<Recovery> {
     let verdict = view.breaker.policy().half_open.verdict;
-    if let Some(until) = view.opening().and(view.breaker.waits_until(now)) {
+    if let Some(until) = view.cluster_trip().and(view.breaker.waits_until(now)) {
         return Some(Recovery::Waiting { ms: millis_up(until.since(now)) });
     }
     match view.breaker.state() {
-        State::ClusterOpening { open_until: None } => {
-            let good = view.opening().map_or(0, |opening| opening.probes.good().max(opening.own.successes));
+        State::ClusterTrip { open_until: None } => {
+            let good = view
+                .cluster_trip()
+                .map_or(0, |cluster_trip| cluster_trip.probes.good().max(cluster_trip.own.successes));
             Some(Recovery::Probing { good, needed: verdict.probes() })
         }
-        State::Open { until } | State::ClusterOpening { open_until: Some(until) } => {
+        State::Open { until } | State::ClusterTrip { open_until: Some(until) } => {
             Some(Recovery::Waiting { ms: millis_up(until.since(now)) })
         }
         State::HalfOpen { probes, .. } => {

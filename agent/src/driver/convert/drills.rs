@@ -18,7 +18,7 @@ pub(crate) fn request(service: ServiceName, faults: Faults) -> DrillRequest {
 pub(crate) fn report(now: MonoTime, summary: DrillSummary) -> DrillReport {
     let DrillSummary { number, service, started_on, uid, fail_ppm, hosts_ppm, drilled, .. } = summary;
     let host = |HostSummary { node, is_drilled, seen }| {
-        let DrillCounts { calls, failed, refused, opened, back } = seen;
+        let DrillCounts { calls, failed, rejected: refused, opened, back } = seen;
         DrillHost { node, is_drilled, calls, failed, refused, opened_ms: opened.map(millis), back_ms: back.map(millis) }
     };
     DrillReport {
@@ -44,7 +44,7 @@ pub(crate) fn restored(report: DrillReport, away: Duration) -> DrillSummary {
     let DrillReport { number, service, started_on, uid, faults, ago_ms, state, drilled, hosts } = report;
     let host = |DrillHost { node, is_drilled, calls, failed, refused, opened_ms, back_ms }| {
         let (opened, back) = (opened_ms.map(Duration::from_millis), back_ms.map(Duration::from_millis));
-        HostSummary { node, is_drilled, seen: DrillCounts { calls, failed, refused, opened, back } }
+        HostSummary { node, is_drilled, seen: DrillCounts { calls, failed, rejected: refused, opened, back } }
     };
     DrillSummary {
         number,
@@ -68,7 +68,7 @@ pub(crate) fn restored(report: DrillReport, away: Duration) -> DrillSummary {
 }
 
 /// Marks a rejection that a drill has caused.
-pub(crate) fn refused(rejection: Rejection) -> Rejection {
+pub(crate) fn rejected(rejection: Rejection) -> Rejection {
     let text = format!("drill in progress: {}", rejection.reason.text);
     Rejection { reason: Reason { code: DRILL.to_owned(), text }, ..rejection }
 }

@@ -13,44 +13,44 @@ use crate::core::breaker::notice::{ClusterNotice, WayIn};
 use crate::core::breaker::state::StateKind;
 use crate::core::calls::spans::Span;
 use crate::core::cluster::{Authority, ClusterView};
-use crate::core::digest::{Flags, PeerReport, Phase, Stay};
+use crate::core::digest::{Flags, Participation, PeerReport, Phase};
 use crate::core::judgement::{Judgement, Scope};
-use crate::core::outage::RefusalCause;
-use crate::core::services::OpeningView;
+use crate::core::outage::RejectionSource;
+use crate::core::services::ClusterTripView;
 use crate::encoding::{encoded_len, millis, millis_up, reason as wire_reason, state};
 
 /// How the cluster sees a service.
 pub(crate) fn cluster(view: &ClusterView) -> ClusterStatus {
-    let opening = view.opening.as_ref().map(|opening| OpeningStatus {
-        number: opening.stay.number,
-        phase: phase(opening.stay.phase),
-        since_ms: millis(opening.stay.age),
-        ends_in_ms: opening.ends_in.map(millis_up),
-        evidence: by_others(opening.on_hearsay),
-        entered_by: judgement(&opening.entered_by),
+    let opening = view.cluster_trip.as_ref().map(|cluster_trip| OpeningStatus {
+        number: cluster_trip.participation.number,
+        phase: phase(cluster_trip.participation.phase),
+        since_ms: millis(cluster_trip.participation.age),
+        ends_in_ms: cluster_trip.ends_in.map(millis_up),
+        evidence: by_others(cluster_trip.on_peer_reports),
+        entered_by: judgement(&cluster_trip.entered_by),
     });
     ClusterStatus { opening, judged: judgement(&view.judgement) }
 }
 
 /// Whose evidence a refusal rests on, given the service's state and its opening, if any.
-pub(crate) fn whose(state: StateKind, opening: Option<&OpeningView>) -> Evidence {
-    match RefusalCause::of(state, opening) {
-        RefusalCause::Own => Evidence::Own,
-        RefusalCause::Cluster => Evidence::Cluster,
-        RefusalCause::Hearsay => Evidence::Hearsay,
-        RefusalCause::Operator => Evidence::Operator,
+pub(crate) fn whose(state: StateKind, cluster_trip: Option<&ClusterTripView>) -> Evidence {
+    match RejectionSource::of(state, cluster_trip) {
+        RejectionSource::Own => Evidence::Own,
+        RejectionSource::Cluster => Evidence::Cluster,
+        RejectionSource::PeerReports => Evidence::Hearsay,
+        RejectionSource::Operator => Evidence::Operator,
     }
 }
 
-fn by_others(on_hearsay: bool) -> Evidence {
-    if on_hearsay { Evidence::Hearsay } else { Evidence::Cluster }
+fn by_others(on_peer_reports: bool) -> Evidence {
+    if on_peer_reports { Evidence::Hearsay } else { Evidence::Cluster }
 }
 
 /// Converts a step of an opening to an event for watchers. An extra probe has none until its verdict.
 pub(crate) fn event(service: String, notice: &ClusterNotice) -> Option<Event> {
     let (number, step) = match notice {
-        ClusterNotice::Entered { number, from, how, on_hearsay, judged } => {
-            let (evidence, judged) = (by_others(*on_hearsay), judgement(judged));
+        ClusterNotice::Entered { number, from, how, on_peer_reports, judged } => {
+            let (evidence, judged) = (by_others(*on_peer_reports), judgement(judged));
             (number, OpeningStep::Entered { how: entry(*how), from: *from, evidence, judged })
         }
         ClusterNotice::HalfOpen { number } => (number, OpeningStep::HalfOpen),
@@ -84,7 +84,7 @@ pub(crate) fn judgement(judged: &Judgement) -> JudgementStatus {
         failed: judged.failed,
         failed_needed: judged.failed_needed,
         failing_hosts: judged.failing_hosts,
-        standing_hosts: judged.standing_hosts,
+        standing_hosts: judged.tripped_hosts,
         hosts_needed: judged.hosts_needed,
         callers: judged.callers,
         first_hand_good: judged.first_hand_good,
@@ -116,7 +116,7 @@ pub(crate) fn authority(authority: Authority) -> WireAuthority {
 
 fn peer(peer_report: &PeerReport, zone: Option<&str>) -> PeerDigest {
     let (digest, age) = (&peer_report.digest, peer_report.age);
-    let Flags { standing, outlier, isolated, advisory, wanted, .. } = digest.flags;
+    let Flags { tripped: standing, outlier, isolated, advisory, wanted, .. } = digest.flags;
     PeerDigest {
         node: peer_report.host.to_string(),
         zone: zone.map(str::to_owned),
@@ -126,7 +126,7 @@ fn peer(peer_report: &PeerReport, zone: Option<&str>) -> PeerDigest {
         failed: digest.failed,
         spans: digest.shown_spans().map(|Span { calls, failed }| SpanCounts { calls, failed }),
         flags: DigestFlags { standing, sick: outlier, deaf: isolated, advisory, wanted },
-        opening: digest.stay.map(|Stay { number, phase: of, age: since, probes: _ }| PeerOpening {
+        opening: digest.participation.map(|Participation { number, phase: of, age: since, probes: _ }| PeerOpening {
             number,
             phase: phase(of),
             since_ms: millis(since.saturating_add(age)),

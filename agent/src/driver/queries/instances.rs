@@ -50,7 +50,7 @@ impl Queries<'_> {
 
     fn applies_weight(&self, service: &ServiceName, instance: &str) -> bool {
         let services = self.engine.services();
-        let is_lifted = services.view(&format!("{service}/{instance}")).is_some_and(Service::never_refuses);
+        let is_lifted = services.view(&format!("{service}/{instance}")).is_some_and(Service::never_rejects);
         is_weighted(service, services, &*self.engine.config) && !is_lifted
     }
 

@@ -40,7 +40,7 @@ impl Queries<'_> {
     fn measures_of(&self, now: MonoTime, view: &Service) -> Measures {
         let (state, ramp) = (view.breaker.state(), view.breaker.ramp());
         let held_until = state.local_override().and_then(|hold| hold.until);
-        let next = ramp.map(|ramp| ramp.next_step()).or(state.refuses_until()).or(held_until);
+        let next = ramp.map(|ramp| ramp.next_step()).or(state.open_until()).or(held_until);
         let window = answers::window(now, &view.breaker);
         let latency = self.latency_of(now, &view.name);
         let services = self.engine.services();

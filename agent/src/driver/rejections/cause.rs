@@ -90,8 +90,8 @@ impl Driver {
         let by = cause.by;
         let (text, Rule { measured, limit, keys }) = match &cause.kind {
             CauseKind::State(reason) | CauseKind::Limit(reason) => {
-                let opening = self.engine.services().opening_view(now, by.name.as_str());
-                let judged = opening.as_ref().map(|opening| &opening.entered_by);
+                let cluster_trip = self.engine.services().cluster_trip_view(now, by.name.as_str());
+                let judged = cluster_trip.as_ref().map(|cluster_trip| &cluster_trip.entered_by);
                 (by.breaker.explain(reason), reason.rule(by, judged))
             }
             CauseKind::Drill => {

@@ -29,23 +29,23 @@ fn lived(rng: &mut StdRng) -> Vec<(u64, bool)> {
 }
 
 /// Runs the calls through an agent, which refuses some, and reconstructs them from its history.
-fn remembered(mut stand: Stand, calls: &[(u64, bool)]) -> Result<SyntheticCalls, NoAdvice> {
-    play(&mut stand, calls);
-    SyntheticCalls::of(&service(), &stand.history(), &[])
+fn remembered(mut fixture: Fixture, calls: &[(u64, bool)]) -> Result<SyntheticCalls, NoAdvice> {
+    play(&mut fixture, calls);
+    SyntheticCalls::of(&service(), &fixture.history(), &[])
 }
 
-fn play(stand: &mut Stand, calls: &[(u64, bool)]) {
-    let mut client = stand.connect(Some(1));
+fn play(fixture: &mut Fixture, calls: &[(u64, bool)]) {
+    let mut client = fixture.connect(Some(1));
     for (at_ms, fails) in calls {
-        stand.pass((MonoTime::START + Duration::from_millis(*at_ms)).since(stand.now));
-        if let Response::Granted(Permit { id: Some(permit), .. }) = stand.acquire(&mut client, S) {
+        fixture.pass((MonoTime::START + Duration::from_millis(*at_ms)).since(fixture.now));
+        if let Response::Granted(Permit { id: Some(permit), .. }) = fixture.acquire(&mut client, S) {
             let call = if *fails { CallReport::failure("http_503") } else { CallReport::success() };
-            stand.report(&mut client, permit, call.took(TOOK));
+            fixture.report(&mut client, permit, call.took(TOOK));
         }
     }
 }
 
-impl Stand {
+impl Fixture {
     /// The stretches and the incidents of this host's view.
     pub(super) fn history(&mut self) -> HistoryView {
         let scope = Scope::History { service: Some(S.into()), period: Period::of(0), itemized: Vec::new() };
@@ -83,7 +83,7 @@ fn outage(share: f64, seconds: u64, seed: u64) -> Vec<(u64, bool)> {
 fn lengthy_an_outage_keeps_its_failure_rate_and_its_length() {
     for (policy, share) in [("{}", 0.2), ("{}", 0.5), ("{}", 0.8), ("{}", 1.0), ("{enforce: 0%}", 0.5)] {
         let calls = outage(share, 45, 1);
-        let known = remembered(Stand::with(&format!("circuit_breaker: {policy}")), &calls).unwrap();
+        let known = remembered(Fixture::with(&format!("circuit_breaker: {policy}")), &calls).unwrap();
         let (config, made) = (config(policy), made(&calls));
         let (evidence, truly) = (known.evidence(&config, None), ScoredCalls::new(&service(), &made, &config, None));
         let (bad, true_bad) = (evidence.bad().total(), truly.bad.total());
@@ -99,7 +99,7 @@ fn lengthy_an_outage_keeps_its_failure_rate_and_its_length() {
 fn the_advised_policy_is_no_worse_when_a_partial_outage_recurs() {
     let config = Config::default();
     for share in [0.2, 0.45, 0.8, 1.0] {
-        let Ok(known) = remembered(Stand::new(), &outage(share, 45, 2)) else { panic!("no calls at {share}") };
+        let Ok(known) = remembered(Fixture::new(), &outage(share, 45, 2)) else { panic!("no calls at {share}") };
         let advice = advice("{}", &known.evidence(&config, None));
         let advised = advice.change().unwrap_or(advice.present);
         let costs = [advice.present, advised].map(|policy| {
@@ -118,13 +118,13 @@ fn the_advised_policy_is_no_worse_when_a_partial_outage_recurs() {
 #[test]
 fn thin_records_give_no_advice() {
     let why = |history: &HistoryView| SyntheticCalls::of(&service(), history, &[]).err();
-    assert_eq!(why(&Stand::new().history()), Some(NoAdvice::NoIncident));
-    let strict = Stand::with("circuit_breaker: {failure_threshold: 5}");
+    assert_eq!(why(&Fixture::new().history()), Some(NoAdvice::NoIncident));
+    let strict = Fixture::with("circuit_breaker: {failure_threshold: 5}");
     assert_eq!(remembered(strict, &outage(1.0, 1, 1)).err(), Some(NoAdvice::FewFailures));
 
-    let mut stand = Stand::new();
-    play(&mut stand, &outage(1.0, 20, 1));
-    let history = stand.history();
+    let mut fixture = Fixture::new();
+    play(&mut fixture, &outage(1.0, 20, 1));
+    let history = fixture.history();
     let recorded = history.incidents[0].outage.unwrap();
     for (outage, expected) in [
         (Some(recorded), None),
@@ -137,17 +137,17 @@ fn thin_records_give_no_advice() {
         assert_eq!(why(&history), expected);
     }
 
-    let mut restarted = Stand::new();
-    restarted.driver = restarted.driver.restored(stand.saved(), SECOND);
+    let mut restarted = Fixture::new();
+    restarted.driver = restarted.driver.restored(fixture.saved(), SECOND);
     assert_eq!(restarted.history().incidents[0].outage, Some(recorded));
 }
 
 #[test]
 #[ignore = "needs many seconds"]
 fn lengthy_a_cluster_s_incident_gives_advice_only_if_one_host_reproduces_it() {
-    let mut stand = Stand::new();
-    play(&mut stand, &outage(1.0, 20, 1));
-    let mut history = stand.history();
+    let mut fixture = Fixture::new();
+    play(&mut fixture, &outage(1.0, 20, 1));
+    let mut history = fixture.history();
     let mut withheld = |failed: Option<u64>| {
         let summary = &mut history.incidents[0];
         let outage = summary.outage.as_mut().unwrap();
@@ -165,10 +165,10 @@ fn lengthy_a_cluster_s_incident_gives_advice_only_if_one_host_reproduces_it() {
 
 #[test]
 fn an_incident_in_shadow_mode_counts_the_good_calls_that_enforcing_would_lose() {
-    let mut stand =
-        Stand::with("circuit_breaker: {enforce: 0%, recovery_timeout: 20s, backoff: {jitter: none}, ramp: off}");
-    play(&mut stand, &outage(1.0, 10, 1));
-    let summary = stand.history().incidents.remove(0);
+    let mut fixture =
+        Fixture::with("circuit_breaker: {enforce: 0%, recovery_timeout: 20s, backoff: {jitter: none}, ramp: off}");
+    play(&mut fixture, &outage(1.0, 10, 1));
+    let summary = fixture.history().incidents.remove(0);
     assert_eq!(summary.shadow, Some(ShadowCalls { would_avoid: 40, would_save_ms: 800, pool_full: 0 }));
     assert_eq!((summary.would_reject, summary.is_overload), (99, false));
 }
@@ -179,7 +179,7 @@ fn costs(base: &str) -> [f64; 3] {
     let (mut rng, mut sums) = (StdRng::seed_from_u64(1), [0.0; 3]);
     for _ in 0..4 {
         let calls = lived(&mut rng);
-        let (known, config) = (remembered(Stand::new(), &calls), config(base));
+        let (known, config) = (remembered(Fixture::new(), &calls), config(base));
         let given = known.map(|known| advice(base, &known.evidence(&config, None)));
         let withheld = given.as_ref().map_or_else(|why| Some(*why), |given| given.withheld);
         let advised = given.ok().and_then(|given| given.change());
@@ -213,17 +213,17 @@ fn the_advised_policy_costs_much_less_than_a_fixed_wait() {
 fn shadow_mode_gets_the_same_advice_as_enforcement() {
     // Five calls a second for five minutes, with an outage of ten seconds.
     let calls: Vec<(u64, bool)> = (0..1_500).map(|call| (call * 200, (1_000..1_050).contains(&call))).collect();
-    let mut metrics_only = Stand::new();
+    let mut metrics_only = Fixture::new();
     let mut root = metrics_only.connect(Some(0));
     metrics_only.ask(&mut root, operate(S, WireAction::MetricsOnly));
     let stands = [
-        ("enforced", Stand::new()),
-        ("enforce: 0%", Stand::with("circuit_breaker: {enforce: 0%}")),
-        ("a long wait", Stand::with("circuit_breaker: {enforce: 0%, recovery_timeout: 1m}")),
+        ("enforced", Fixture::new()),
+        ("enforce: 0%", Fixture::with("circuit_breaker: {enforce: 0%}")),
+        ("a long wait", Fixture::with("circuit_breaker: {enforce: 0%, recovery_timeout: 1m}")),
         ("metrics only", metrics_only),
     ];
-    for (mode, stand) in stands {
-        let known = remembered(stand, &calls).unwrap();
+    for (mode, fixture) in stands {
+        let known = remembered(fixture, &calls).unwrap();
         let evidence = known.evidence(&config("{enforce: 0%}"), None);
         assert!((45..=60).contains(&evidence.bad().failed), "{mode}: {:?}", evidence.bad());
         assert_eq!(advice("{enforce: 0%}", &evidence).best, Some("{detection: adaptive}"), "{mode}");
@@ -232,13 +232,13 @@ fn shadow_mode_gets_the_same_advice_as_enforcement() {
 
 #[test]
 fn a_metrics_only_incident_ends_when_calls_succeed_and_is_no_trip() {
-    let mut stand = Stand::new();
-    let mut root = stand.connect(Some(0));
-    stand.ask(&mut root, operate(S, WireAction::MetricsOnly));
+    let mut fixture = Fixture::new();
+    let mut root = fixture.connect(Some(0));
+    fixture.ask(&mut root, operate(S, WireAction::MetricsOnly));
     let mut incidents_after = |call: CallReport, repeat: u32| {
-        stand.ask(&mut root, Request::ReportBatch { entries: vec![entry(S, call, repeat)] });
-        stand.pass(2 * SECOND);
-        let Response::Incidents(page) = stand.ask(&mut root, Request::Incidents { service: None, cluster: false })
+        fixture.ask(&mut root, Request::ReportBatch { entries: vec![entry(S, call, repeat)] });
+        fixture.pass(2 * SECOND);
+        let Response::Incidents(page) = fixture.ask(&mut root, Request::Incidents { service: None, cluster: false })
         else {
             panic!("no incidents")
         };
@@ -247,7 +247,7 @@ fn a_metrics_only_incident_ends_when_calls_succeed_and_is_no_trip() {
     };
     assert_eq!(incidents_after(CallReport::failure("connect"), 30), [(30, false)]);
     assert_eq!(incidents_after(CallReport::success(), 100), [(30, true)]);
-    let outage_stats = stand.driver.recorder.ledger().outage_stats_of(&ServiceName::parse(S).unwrap()).unwrap();
+    let outage_stats = fixture.driver.recorder.ledger().outage_stats_of(&ServiceName::parse(S).unwrap()).unwrap();
     assert_eq!((outage_stats.trips, outage_stats.recovered), (0, 0));
 }
 

@@ -4,7 +4,7 @@ use breaker_client::wire::{EventId, Quantile, Retry, ServiceBaseline};
 
 use super::*;
 
-impl Stand {
+impl Fixture {
     fn baseline(&mut self, client: &mut Client, service: Option<&str>) -> Vec<ServiceBaseline> {
         let request = Request::Usual { service: service.map(str::to_owned), after: None, limit: 100 };
         match self.ask(client, request) {
@@ -34,94 +34,94 @@ impl Stand {
 
 #[test]
 fn a_service_that_is_slower_than_its_policy_says_is_warned_of_until_it_is_not() {
-    let mut stand = Stand::with("circuit_breaker: {latency: {warn: {p50: 100ms}, critical: {p99: 2s}}}");
-    let mut client = stand.connect(Some(1));
+    let mut fixture = Fixture::with("circuit_breaker: {latency: {warn: {p50: 100ms}, critical: {p99: 2s}}}");
+    let mut client = fixture.connect(Some(1));
     // It has always been so slow, and is no worse than usual.
-    stand.takes(&mut client, 20, 150);
-    let exceeded = stand.baseline(&mut client, Some(S))[0].exceeded.expect("it is too slow");
+    fixture.takes(&mut client, 20, 150);
+    let exceeded = fixture.baseline(&mut client, Some(S))[0].exceeded.expect("it is too slow");
     assert_eq!((exceeded.quantile, exceeded.limit_us, exceeded.is_critical), (Quantile::P50, 100_000, false));
     assert!(exceeded.took_us.abs_diff(150_000) < 3_000);
-    let Response::Granted(permit) = stand.acquire(&mut client, S) else { panic!("it is not critical") };
+    let Response::Granted(permit) = fixture.acquire(&mut client, S) else { panic!("it is not critical") };
     assert_eq!(permit.retry, Retry::No);
-    stand.takes(&mut client, 130, 50);
-    assert_eq!(stand.baseline(&mut client, Some(S)), []);
-    let told = stand.told(&mut client);
+    fixture.takes(&mut client, 130, 50);
+    assert_eq!(fixture.baseline(&mut client, Some(S)), []);
+    let told = fixture.told(&mut client);
     assert!(matches!(&told[..], [Event::TooSlow { .. }, Event::Warning { over: true, .. }]), "{told:?}");
 }
 
 #[test]
 fn calls_that_take_longer_than_critical_are_timeouts_while_one_in_a_hundred_does() {
     let yaml = "circuit_breaker: {failure_threshold: 5, latency: {critical: {p99: 500ms}}}";
-    let mut stand = Stand::with(yaml);
-    let mut client = stand.connect(Some(1));
-    stand.takes(&mut client, 30, 50);
-    stand.takes(&mut client, 1, 700);
-    let status = stand.service(&mut client, S);
+    let mut fixture = Fixture::with(yaml);
+    let mut client = fixture.connect(Some(1));
+    fixture.takes(&mut client, 30, 50);
+    fixture.takes(&mut client, 1, 700);
+    let status = fixture.service(&mut client, S);
     assert_eq!(status.state, State::Open, "{status:?}");
     assert!(
-        stand
+        fixture
             .told(&mut client)
             .iter()
             .any(|event| matches!(event, Event::TooSlow { exceeded, .. } if exceeded.is_critical))
     );
 
-    let mut stand = Stand::with(yaml);
-    let mut client = stand.connect(Some(1));
+    let mut fixture = Fixture::with(yaml);
+    let mut client = fixture.connect(Some(1));
     for _ in 0..30 {
-        stand.takes(&mut client, 20, 50);
-        stand.takes(&mut client, 0, 700);
+        fixture.takes(&mut client, 20, 50);
+        fixture.takes(&mut client, 0, 700);
         let call = CallReport::success().took(Duration::from_millis(700));
-        stand.ask(&mut client, Request::ReportBatch { entries: vec![entry(S, call, 1)] });
+        fixture.ask(&mut client, Request::ReportBatch { entries: vec![entry(S, call, 1)] });
     }
-    let status = stand.service(&mut client, S);
+    let status = fixture.service(&mut client, S);
     assert_eq!((status.state, status.window.failed), (State::Closed, 0), "one call in two hundred may be long");
 }
 
 #[test]
 fn a_million_calls_that_took_too_long_hold_up_nobody() {
-    let mut stand = Stand::with("circuit_breaker: {latency: {critical: {p99: 500ms}}}");
-    let mut client = stand.connect(Some(1));
+    let mut fixture = Fixture::with("circuit_breaker: {latency: {critical: {p99: 500ms}}}");
+    let mut client = fixture.connect(Some(1));
     let call = CallReport::success().took(SECOND);
-    stand.ask(&mut client, Request::ReportBatch { entries: vec![entry(S, call.clone(), 100)] });
+    fixture.ask(&mut client, Request::ReportBatch { entries: vec![entry(S, call.clone(), 100)] });
     let entries = vec![entry(S, call, breaker_client::wire::SUCCESSES_MAX)];
-    let Response::Reported(receipt) = stand.ask(&mut client, Request::ReportBatch { entries }) else { panic!() };
+    let Response::Reported(receipt) = fixture.ask(&mut client, Request::ReportBatch { entries }) else { panic!() };
     assert_eq!(receipt.counted, 10, "{receipt:?}");
-    let status = stand.service(&mut client, S);
+    let status = fixture.service(&mut client, S);
     assert_eq!(status.state, State::Open);
     assert_eq!(status.dropped, receipt.dropped);
 }
 
 #[test]
 fn a_deploy_is_shown_until_it_is_over_and_two_failures_trip_meanwhile() {
-    let mut stand = Stand::with("circuit_breaker: {detection: adaptive}");
-    let mut root = stand.connect(Some(0));
-    stand.takes(&mut root, 200, 5);
+    let mut fixture = Fixture::with("circuit_breaker: {detection: adaptive}");
+    let mut root = fixture.connect(Some(0));
+    fixture.takes(&mut root, 200, 5);
     let deploy =
         |for_ms| Request::Order { service: S.into(), action: WireAction::Deploy, for_ms, reason: Some("1.2".into()) };
     for wrong in [None, Some(0), Some(24 * 60 * 60 * 1_000 + 1)] {
-        assert_eq!(refused(&stand.ask(&mut root, deploy(wrong))), FailureCode::InvalidArgument, "{wrong:?}");
+        assert_eq!(refused(&fixture.ask(&mut root, deploy(wrong))), FailureCode::InvalidArgument, "{wrong:?}");
     }
-    assert_eq!(stand.ask(&mut root, deploy(Some(60_000))), Response::Done);
-    let baseline = stand.baseline(&mut root, None).remove(0);
+    assert_eq!(fixture.ask(&mut root, deploy(Some(60_000))), Response::Done);
+    let baseline = fixture.baseline(&mut root, None).remove(0);
     let shown = baseline.deploy.expect("it is being deployed");
     assert_eq!((baseline.failing_ppm, shown.uid, shown.ends_in_ms), (Some(1_000), 0, 60_000));
-    assert!(matches!(&stand.told(&mut root)[..], [Event::Deploy { .. }]));
+    assert!(matches!(&fixture.told(&mut root)[..], [Event::Deploy { .. }]));
 
     let fail = entry(S, CallReport::failure("http_500"), 1);
-    stand.ask(&mut root, Request::ReportBatch { entries: vec![fail.clone()] });
-    assert_eq!(stand.service(&mut root, S).state, State::Closed);
-    stand.ask(&mut root, Request::ReportBatch { entries: vec![fail] });
-    assert_eq!(stand.service(&mut root, S).state, State::Open);
-    stand.pass(61 * SECOND);
-    assert_eq!(stand.baseline(&mut root, Some(S))[0].deploy, None);
+    fixture.ask(&mut root, Request::ReportBatch { entries: vec![fail.clone()] });
+    assert_eq!(fixture.service(&mut root, S).state, State::Closed);
+    fixture.ask(&mut root, Request::ReportBatch { entries: vec![fail] });
+    assert_eq!(fixture.service(&mut root, S).state, State::Open);
+    fixture.pass(61 * SECOND);
+    assert_eq!(fixture.baseline(&mut root, Some(S))[0].deploy, None);
 }
 
 #[test]
 fn a_peer_s_deploy_is_one_here_too() {
     use crate::core::cluster::overrides::{ClusterOverride, Command};
     use crate::core::name::HostId;
-    let mut stand = Stand::start("", GossipHealth::Running);
-    let mut client = stand.connect(Some(1));
+    let mut fixture = Fixture::start("", GossipHealth::Running);
+    let mut client = fixture.connect(Some(1));
     let cluster_override = |command| ClusterOverride {
         service: ServiceName::parse(S).unwrap(),
         number: 1,
@@ -136,15 +136,15 @@ fn a_peer_s_deploy_is_one_here_too() {
         is_estimated: false,
         is_recursive: false,
     };
-    stand.receive(crate::mail::GossipNews::Override {
+    fixture.receive(crate::mail::GossipNews::Override {
         relay: HostId::new("peer"),
         cluster_override: Box::new(cluster_override(Command::MetricsOnly)),
     });
-    stand.receive(crate::mail::GossipNews::Override {
+    fixture.receive(crate::mail::GossipNews::Override {
         relay: HostId::new("peer"),
         cluster_override: Box::new(cluster_override(Command::Deploy)),
     });
-    let deploy = stand.baseline(&mut client, Some(S)).remove(0).deploy.expect("it is being deployed");
+    let deploy = fixture.baseline(&mut client, Some(S)).remove(0).deploy.expect("it is being deployed");
     assert_eq!((deploy.uid, deploy.ends_in_ms), (7, 59_000));
-    assert_eq!(stand.service(&mut client, S).state, State::MetricsOnly, "that holds as well");
+    assert_eq!(fixture.service(&mut client, S).state, State::MetricsOnly, "that holds as well");
 }

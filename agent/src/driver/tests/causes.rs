@@ -12,34 +12,34 @@ const STEP: Duration = Duration::from_millis(20);
 
 /// A call in each step, to a service that answers them in order.
 struct Traffic {
-    stand: Stand,
+    fixture: Fixture,
     client: Client,
     queue: VecDeque<(u64, MonoTime)>,
 }
 
 impl Traffic {
     fn healthy(policy: &str) -> Self {
-        let mut stand = Stand::with(&format!("circuit_breaker: {policy}"));
-        let mut traffic = Self { client: stand.connect(Some(USER)), stand, queue: VecDeque::new() };
+        let mut fixture = Fixture::with(&format!("circuit_breaker: {policy}"));
+        let mut traffic = Self { client: fixture.connect(Some(USER)), fixture, queue: VecDeque::new() };
         traffic.serve(12, 1);
         traffic
     }
 
     /// `answer` ends the oldest call in a step, or none. Returns the distinct causes that were shown, in order.
     fn run(&mut self, seconds: u32, answer: impl Fn(u32) -> Option<CallReport>) -> Vec<String> {
-        let (Self { stand, client, queue }, mut causes) = (self, Vec::new());
+        let (Self { fixture, client, queue }, mut causes) = (self, Vec::new());
         for step in 1..=seconds * 50 {
-            if let Response::Granted(Permit { id: Some(permit), .. }) = stand.acquire(client, S) {
-                queue.push_back((permit, stand.now));
+            if let Response::Granted(Permit { id: Some(permit), .. }) = fixture.acquire(client, S) {
+                queue.push_back((permit, fixture.now));
             }
-            stand.pass(STEP);
+            fixture.pass(STEP);
             if let Some(call) = answer(step)
                 && let Some((permit, began)) = queue.pop_front()
             {
-                stand.report(client, permit, call.took(stand.now.since(began)));
+                fixture.report(client, permit, call.took(fixture.now.since(began)));
             }
             if step % 50 == 0 {
-                causes.extend(stand.driver.own_verdicts(stand.now, S).remove(0).cause);
+                causes.extend(fixture.driver.own_verdicts(fixture.now, S).remove(0).cause);
             }
         }
         causes.dedup();
@@ -52,18 +52,18 @@ impl Traffic {
 
     fn abandon(&mut self, waited: Duration, calls: u32) {
         let entries = vec![entry(S, CallReport::of(Outcome::Abandoned).took(waited), calls)];
-        self.stand.ask(&mut self.client, Request::ReportBatch { entries });
+        self.fixture.ask(&mut self.client, Request::ReportBatch { entries });
     }
 
     /// The failed calls in the totals, and in the latest incident.
     fn failed(&self) -> (u64, Option<u64>) {
-        let view = self.stand.driver.engine.services().view(S).unwrap();
-        let incident = self.stand.driver.recorder.ledger().latest(&view.name);
+        let view = self.fixture.driver.engine.services().view(S).unwrap();
+        let incident = self.fixture.driver.recorder.ledger().latest(&view.name);
         (view.totals.ended.unsuccessful(), incident.map(|incident| incident.cost.failed))
     }
 
     fn explain(&mut self) -> String {
-        self.stand.driver.explanation(self.stand.now, Some(USER), S).unwrap().sentences("").join(" ")
+        self.fixture.driver.explanation(self.fixture.now, Some(USER), S).unwrap().sentences("").join(" ")
     }
 }
 
@@ -82,8 +82,8 @@ fn a_freeze_remains_the_cause_of_a_slow_recovery() {
     let mut traffic = Traffic::healthy("{}");
     assert_eq!(traffic.run(4, |_| None), ["hanging calls"]);
     for (permit, began) in traffic.queue.drain(..) {
-        let call = CallReport::success().took(traffic.stand.now.since(began));
-        traffic.stand.report(&mut traffic.client, permit, call);
+        let call = CallReport::success().took(traffic.fixture.now.since(began));
+        traffic.fixture.report(&mut traffic.client, permit, call);
     }
     traffic.serve(2, 1);
     let causes = traffic.serve(25, 3);
@@ -101,7 +101,7 @@ fn calls_that_callers_give_up_on_in_an_overload_have_failed() {
     traffic.abandon(STEP, 5);
     traffic.abandon(STEP * 10, 2);
     assert_eq!(traffic.failed(), (2, Some(2)));
-    assert_eq!(traffic.stand.service(&mut traffic.client, S).window.failed, 0);
+    assert_eq!(traffic.fixture.service(&mut traffic.client, S).window.failed, 0);
     assert_eq!(traffic.serve(2, 2), ["overload"]);
     let text = traffic.explain();
     assert!(text.contains("% fail"), "{text}");
@@ -123,13 +123,14 @@ fn tolerated_failures_restrict_retries_only_if_the_policy_is_enforced() {
 fn explain_says_that_jobs_are_paced_while_they_are() {
     for (policy, is_paced) in [("{}", true), ("{enforce: 0%}", false)] {
         let mut traffic = Traffic::healthy(policy);
-        let (registry, mut context) = traffic.stand.driver.engine.context_for(traffic.stand.now, Caller::User(USER));
+        let (registry, mut context) =
+            traffic.fixture.driver.engine.context_for(traffic.fixture.now, Caller::User(USER));
         let slot = registry.services().find(S).unwrap();
         registry.record_waiting(&mut context, slot, WaitClass::Job, 0);
         traffic.run(2, |step| Some(CallReport::of(if step % 20 == 0 { Outcome::Throttled } else { Outcome::Success })));
         let text = traffic.explain();
         assert_eq!(text.contains("On this host, jobs are paced, because calls were throttled."), is_paced, "{text}");
-        traffic.stand.pass(20 * SECOND);
+        traffic.fixture.pass(20 * SECOND);
         assert!(!traffic.explain().contains("paced"));
     }
 }

@@ -19,7 +19,7 @@ enum Fault {
 struct System {
     /// Each word is a caller and its dependency, followed by `?` if the caller can do without it.
     calls: Vec<&'static str>,
-    hosts: BTreeMap<&'static str, (Stand, Client)>,
+    hosts: BTreeMap<&'static str, (Fixture, Client)>,
     faults: BTreeMap<&'static str, Fault>,
     requests: u32,
 }
@@ -32,16 +32,16 @@ impl System {
     /// `names` returns the name of a service's program, and what it serves.
     fn named(calls: &'static str, names: impl Fn(&str) -> (Option<String>, Vec<String>)) -> Self {
         let host = |name: &'static str| {
-            let mut stand = Stand::new();
-            let mut client = stand.connect(Some(USER));
+            let mut fixture = Fixture::new();
+            let mut client = fixture.connect(Some(USER));
             let (program, served) = names(name);
             if let Some(service) = program {
-                stand.ask(&mut client, Request::Introduce { service });
+                fixture.ask(&mut client, Request::Introduce { service });
             }
             for service in served {
-                stand.driver.serve_waiting(stand.now, client.id, WaitMessage::Serves { service });
+                fixture.driver.serve_waiting(fixture.now, client.id, WaitMessage::Serves { service });
             }
-            (name, (stand, client))
+            (name, (fixture, client))
         };
         let hosts = calls.split(' ').map(|call| host(&call[..1])).collect();
         let mut system = Self { calls: calls.split(' ').collect(), hosts, faults: BTreeMap::new(), requests: 0 };
@@ -58,13 +58,14 @@ impl System {
         for _ in 0..seconds {
             for _ in 0..4 {
                 self.requests += 1;
-                self.hosts.values_mut().for_each(|(stand, _)| stand.pass(SECOND / 4));
+                self.hosts.values_mut().for_each(|(fixture, _)| fixture.pass(SECOND / 4));
                 self.serve("w", "");
             }
-            let published = self.hosts.iter().map(|(name, (stand, _))| (*name, stand.published.borrow().waits.clone()));
+            let published =
+                self.hosts.iter().map(|(name, (fixture, _))| (*name, fixture.published.borrow().waits.clone()));
             for (from, waits) in published.collect::<Vec<_>>() {
-                for (_, (stand, _)) in self.hosts.iter_mut().filter(|(name, _)| **name != from) {
-                    stand.receive(GossipNews::Waits { host: HostId::new(from), waits: waits.clone() });
+                for (_, (fixture, _)) in self.hosts.iter_mut().filter(|(name, _)| **name != from) {
+                    fixture.receive(GossipNews::Waits { host: HostId::new(from), waits: waits.clone() });
                 }
             }
         }
@@ -95,13 +96,13 @@ impl System {
     }
 
     fn call(&mut self, call: &'static str, path: &str) -> Option<Result<u64, &'static str>> {
-        let (stand, client) = self.hosts.get_mut(&call[..1]).unwrap();
-        let Response::Granted(granted) = stand.acquire(client, &call[1..2]) else { return Some(Err("rejected")) };
+        let (fixture, client) = self.hosts.get_mut(&call[..1]).unwrap();
+        let Response::Granted(granted) = fixture.acquire(client, &call[1..2]) else { return Some(Err("rejected")) };
         let answer = self.serve(&call[1..2], path)?;
         let report =
             answer.map_or_else(CallReport::failure, |ms| CallReport::success().took(Duration::from_millis(ms)));
-        let (stand, client) = self.hosts.get_mut(&call[..1]).unwrap();
-        stand.report(client, granted.id.unwrap(), report);
+        let (fixture, client) = self.hosts.get_mut(&call[..1]).unwrap();
+        fixture.report(client, granted.id.unwrap(), report);
         Some(answer)
     }
 
@@ -109,7 +110,7 @@ impl System {
     #[track_caller]
     fn cause(&self, service: &'static str) -> Option<&str> {
         let causes: Vec<_> =
-            self.hosts.values().map(|(stand, _)| stand.driver.warnings.cause(stand.now, service)).collect();
+            self.hosts.values().map(|(fixture, _)| fixture.driver.warnings.cause(fixture.now, service)).collect();
         let System { calls, faults, requests, .. } = self;
         assert!(
             causes.iter().all(|cause| *cause == causes[0]),
@@ -165,8 +166,8 @@ fn lengthy_recovery_does_not_move_the_blame_up_the_chain() {
     system.faults.clear();
     for second in 0..300 {
         system.run(1);
-        let (stand, _) = &system.hosts["w"];
-        assert_ne!(stand.driver.warnings.cause(stand.now, "a"), Some("b"), "second {second}");
+        let (fixture, _) = &system.hosts["w"];
+        assert_ne!(fixture.driver.warnings.cause(fixture.now, "a"), Some("b"), "second {second}");
     }
     assert_eq!(system.cause("a"), None);
 }
@@ -230,8 +231,8 @@ fn dependency_that_has_recovered_does_not_explain_a_new_outage() {
         system.faults.insert("b", second);
         for _ in 0..8 {
             system.run(1);
-            let (stand, _) = &system.hosts["w"];
-            assert_eq!(stand.driver.warnings.cause(stand.now, "b"), None, "{first:?}, then {second:?}");
+            let (fixture, _) = &system.hosts["w"];
+            assert_eq!(fixture.driver.warnings.cause(fixture.now, "b"), None, "{first:?}, then {second:?}");
         }
         assert_eq!(system.cause("b"), None, "the peers agree");
     }

@@ -12,7 +12,7 @@ use crate::mail::{GossipNews, PingError};
 const CHECKED: &str = "services: {payments: {circuit_breaker: {
     health_check: {tcp: \"10.0.0.5:1\", interval: 10s}, recovery_timeout: 30s, ramp: off, backoff: {jitter: none}}}}";
 
-impl Stand {
+impl Fixture {
     /// Advances time, answering every ping with `is_good`.
     fn pinged(&mut self, time: Duration, is_good: bool) -> usize {
         self.pings_end(time, &if is_good { Ok(()) } else { Err(PingError::Failed("refused".to_owned())) })
@@ -40,89 +40,89 @@ const SECOND: Duration = Duration::from_secs(1);
 
 #[test]
 fn a_dead_service_that_nobody_calls_is_refused_from_the_first_call_on() {
-    let mut stand = Stand::with(CHECKED);
-    let mut client = stand.connect(None);
-    assert_eq!(stand.pinged(SECOND * 60, true), 6);
-    assert_eq!(stand.state(&mut client), State::Closed);
-    let pings = stand.pinged(SECOND * 25, false);
-    assert_eq!(stand.state(&mut client), State::Closed, "after {pings}");
-    stand.pinged(SECOND * 15, false);
-    assert_eq!(stand.state(&mut client), State::Open);
-    let reason = stand.service(&mut client, S).reason.unwrap();
+    let mut fixture = Fixture::with(CHECKED);
+    let mut client = fixture.connect(None);
+    assert_eq!(fixture.pinged(SECOND * 60, true), 6);
+    assert_eq!(fixture.state(&mut client), State::Closed);
+    let pings = fixture.pinged(SECOND * 25, false);
+    assert_eq!(fixture.state(&mut client), State::Closed, "after {pings}");
+    fixture.pinged(SECOND * 15, false);
+    assert_eq!(fixture.state(&mut client), State::Open);
+    let reason = fixture.service(&mut client, S).reason.unwrap();
     assert_eq!(
         (reason.code.as_str(), reason.text.as_str()),
         ("health_check", "3 failed health checks in a row from 1 host")
     );
     // It stays open however long it goes without calls.
-    stand.pinged(SECOND * 300, false);
-    assert!(matches!(stand.acquire(&mut client, S), Response::Rejected(_)));
+    fixture.pinged(SECOND * 300, false);
+    assert!(matches!(fixture.acquire(&mut client, S), Response::Rejected(_)));
     // The check may be wrong: real calls find out.
-    stand.pinged(SECOND * 31, false);
-    let permit = stand.granted(&mut client, S);
-    assert_eq!(stand.state(&mut client), State::HalfOpen);
-    stand.report(&mut client, permit, CallReport::of(Outcome::Failure));
-    assert_eq!(stand.state(&mut client), State::Open);
+    fixture.pinged(SECOND * 31, false);
+    let permit = fixture.granted(&mut client, S);
+    assert_eq!(fixture.state(&mut client), State::HalfOpen);
+    fixture.report(&mut client, permit, CallReport::of(Outcome::Failure));
+    assert_eq!(fixture.state(&mut client), State::Open);
 }
 
 #[test]
 fn a_good_ping_lets_real_calls_probe_at_once_and_closes_nothing() {
-    let mut stand = Stand::with(CHECKED);
-    let mut client = stand.connect(None);
-    stand.pinged(SECOND * 10, true);
+    let mut fixture = Fixture::with(CHECKED);
+    let mut client = fixture.connect(None);
+    fixture.pinged(SECOND * 10, true);
     for _ in 0..10 {
-        let permit = stand.granted(&mut client, S);
-        stand.report(&mut client, permit, CallReport::of(Outcome::Failure));
+        let permit = fixture.granted(&mut client, S);
+        fixture.report(&mut client, permit, CallReport::of(Outcome::Failure));
     }
-    assert!(matches!(stand.acquire(&mut client, S), Response::Rejected(_)));
-    stand.pinged(SECOND * 11, true);
-    assert_ne!(stand.state(&mut client), State::Closed);
+    assert!(matches!(fixture.acquire(&mut client, S), Response::Rejected(_)));
+    fixture.pinged(SECOND * 11, true);
+    assert_ne!(fixture.state(&mut client), State::Closed);
     for _ in 0..3 {
-        let permit = stand.granted(&mut client, S);
-        stand.report(&mut client, permit, CallReport::success());
+        let permit = fixture.granted(&mut client, S);
+        fixture.report(&mut client, permit, CallReport::success());
     }
-    assert_eq!(stand.state(&mut client), State::Closed, "twenty seconds before the time in Open is over");
+    assert_eq!(fixture.state(&mut client), State::Closed, "twenty seconds before the time in Open is over");
 }
 
 #[test]
 fn a_service_that_real_calls_find_well_is_not_refused_for_its_checks() {
-    let mut stand = Stand::with(CHECKED);
-    let mut client = stand.connect(None);
+    let mut fixture = Fixture::with(CHECKED);
+    let mut client = fixture.connect(None);
     for _ in 0..30 {
-        let permit = stand.granted(&mut client, S);
-        stand.report(&mut client, permit, CallReport::success());
-        stand.pinged(SECOND * 10, false);
+        let permit = fixture.granted(&mut client, S);
+        fixture.report(&mut client, permit, CallReport::success());
+        fixture.pinged(SECOND * 10, false);
     }
-    assert_eq!(stand.state(&mut client), State::Closed);
+    assert_eq!(fixture.state(&mut client), State::Closed);
     // After the calls stop, the earlier successes still keep it closed.
-    stand.pinged(SECOND * 60, false);
-    assert_eq!(stand.state(&mut client), State::Closed);
+    fixture.pinged(SECOND * 60, false);
+    assert_eq!(fixture.state(&mut client), State::Closed);
 }
 
 #[test]
 fn a_check_that_cannot_start_is_reported_and_retried_and_opens_nothing() {
-    let mut stand = Stand::with(CHECKED);
-    let mut client = stand.connect(None);
+    let mut fixture = Fixture::with(CHECKED);
+    let mut client = fixture.connect(None);
     let reported =
-        |stand: &Stand| (stand.driver.engine.notices.list(), stand.driver.health_checks.checks.marks().len());
-    assert_eq!(stand.pinged(SECOND * 22, false), 2);
-    assert_eq!(stand.pings_end(SECOND * 60, &Err(PingError::CannotStart("no curl".to_owned()))), 6);
-    assert_eq!(stand.state(&mut client), State::Closed);
-    let (notices, marks) = reported(&stand);
+        |fixture: &Fixture| (fixture.driver.engine.notices.list(), fixture.driver.health_checks.checks.marks().len());
+    assert_eq!(fixture.pinged(SECOND * 22, false), 2);
+    assert_eq!(fixture.pings_end(SECOND * 60, &Err(PingError::CannotStart("no curl".to_owned()))), 6);
+    assert_eq!(fixture.state(&mut client), State::Closed);
+    let (notices, marks) = reported(&fixture);
     assert_eq!((notices[0].code.as_str(), marks), ("health_check_cannot_start", 0));
     assert!(notices[0].text.contains("payments") && notices[0].text.ends_with("no curl"), "{notices:?}");
 
     // The two earlier failures are forgotten.
-    assert_eq!(stand.pinged(SECOND * 20, false), 2);
-    assert_eq!((stand.state(&mut client), reported(&stand)), (State::Closed, (Vec::new(), 1)));
-    stand.pinged(SECOND * 10, false);
-    assert_eq!(stand.state(&mut client), State::Open);
+    assert_eq!(fixture.pinged(SECOND * 20, false), 2);
+    assert_eq!((fixture.state(&mut client), reported(&fixture)), (State::Closed, (Vec::new(), 1)));
+    fixture.pinged(SECOND * 10, false);
+    assert_eq!(fixture.state(&mut client), State::Open);
 }
 
 /// Two peers ping; this host has no check of the service and has never called it.
 #[test]
 fn what_peers_ping_is_known_to_a_host_without_the_check() {
-    let mut stand = Stand::start("", GossipHealth::Running);
-    let mut client = stand.connect(None);
+    let mut fixture = Fixture::start("", GossipHealth::Running);
+    let mut client = fixture.connect(None);
     let hosts = ["a", "b"].map(HostId::new);
     let member = |node: &HostId| MemberView {
         node: node.clone(),
@@ -134,20 +134,20 @@ fn what_peers_ping_is_known_to_a_host_without_the_check() {
         digests: 0,
         agent: Default::default(),
     };
-    stand.receive(GossipNews::Members(hosts.iter().map(member).collect()));
+    fixture.receive(GossipNews::Members(hosts.iter().map(member).collect()));
     let service = ServiceName::parse(S).unwrap();
     for host in &hosts {
-        stand.receive(GossipNews::Checks { host: host.clone(), marks: BTreeSet::from([Mark::of(&service)]) });
+        fixture.receive(GossipNews::Checks { host: host.clone(), marks: BTreeSet::from([Mark::of(&service)]) });
     }
-    let tell = |stand: &mut Stand, host: &HostId, failed| {
+    let tell = |fixture: &mut Fixture, host: &HostId, failed| {
         let pings = Some(Pings { failed, needed: 3, interval: SECOND, number: 1 });
-        stand.receive(GossipNews::Pings { host: host.clone(), service: service.clone(), pings });
+        fixture.receive(GossipNews::Pings { host: host.clone(), service: service.clone(), pings });
     };
-    tell(&mut stand, &hosts[0], 3);
-    assert_eq!(stand.state(&mut client), State::Closed, "one host may be sick");
-    tell(&mut stand, &hosts[1], 1);
-    assert_eq!(stand.state(&mut client), State::Closed, "a ping may be lost");
-    tell(&mut stand, &hosts[1], 2);
-    assert_eq!(stand.state(&mut client), State::Open);
-    assert!(matches!(stand.acquire(&mut client, S), Response::Rejected(_)));
+    tell(&mut fixture, &hosts[0], 3);
+    assert_eq!(fixture.state(&mut client), State::Closed, "one host may be sick");
+    tell(&mut fixture, &hosts[1], 1);
+    assert_eq!(fixture.state(&mut client), State::Closed, "a ping may be lost");
+    tell(&mut fixture, &hosts[1], 2);
+    assert_eq!(fixture.state(&mut client), State::Open);
+    assert!(matches!(fixture.acquire(&mut client, S), Response::Rejected(_)));
 }

@@ -29,31 +29,31 @@ fn heard(node: &str) -> GossipNews {
 }
 
 fn alert() -> Alert {
-    Alert { urgency: Urgency::Opening, digest: digest(S) }
+    Alert { urgency: Urgency::Trip, digest: digest(S) }
 }
 
 fn entered(number: u64, how: WayIn) -> ClusterNotice {
-    ClusterNotice::Entered { number, from: None, how, on_hearsay: true, judged: Judgement::default() }
+    ClusterNotice::Entered { number, from: None, how, on_peer_reports: true, judged: Judgement::default() }
 }
 
 /// Leaves a notice where the registry does, and lets the driver take a turn.
-fn notice(stand: &mut Stand, notice: ClusterNotice) {
-    stand.driver.engine.registry.effects().notices.push((ServiceName::parse(S).unwrap(), Notice::Cluster(notice)));
-    stand.driver.wake(stand.now);
+fn notice(fixture: &mut Fixture, notice: ClusterNotice) {
+    fixture.driver.engine.registry.effects().notices.push((ServiceName::parse(S).unwrap(), Notice::Cluster(notice)));
+    fixture.driver.wake(fixture.now);
 }
 
 #[test]
 fn an_agent_judges_with_others_as_its_configuration_says() {
-    let stand = Stand::new();
-    let identity = &stand.driver.engine.identity;
+    let fixture = Fixture::new();
+    let identity = &fixture.driver.engine.identity;
     let with = |yaml: &str, gossip| {
         let config = Config::load(yaml, "test.yaml").unwrap();
-        settings(&config, identity, gossip, Guards { margin: false, ..Guards::ON })
+        settings(&config, identity, gossip, RuleSwitches { margin: false, ..RuleSwitches::ON })
     };
     assert!(with("", GossipHealth::Off).is_alone, "nobody takes them");
     let default = with("", GossipHealth::Running);
     assert_eq!((default.authority, default.shortest_span), (Authority::Authoritative, 1));
-    assert_eq!((default.me.as_str(), default.zone.as_deref(), default.guards.margin), ("me", Some("here"), false));
+    assert_eq!((default.me.as_str(), default.zone.as_deref(), default.switches.margin), ("me", Some("here"), false));
     let written = "{authority: accelerate, sustained: 256ms, recovery_timeout: 3s}";
     let other = with(&format!("cluster: {written}\ngossip: {{cluster: green}}"), GossipHealth::Degraded);
     assert_eq!((other.authority, other.shortest_span), (Authority::Accelerate, 2));
@@ -65,116 +65,116 @@ fn an_agent_judges_with_others_as_its_configuration_says() {
 #[test]
 fn alone_or_in_a_cluster_an_agent_at_rest_wakes_once_a_second() {
     for gossip in [GossipHealth::Off, GossipHealth::Running, GossipHealth::Degraded] {
-        let mut stand = Stand::start("", gossip);
+        let mut fixture = Fixture::start("", gossip);
         for second in 1..=5 {
-            assert_eq!(stand.driver.next_wake(), MonoTime::START + SECOND * second);
-            stand.pass(SECOND);
+            assert_eq!(fixture.driver.next_wake(), MonoTime::START + SECOND * second);
+            fixture.pass(SECOND);
         }
-        assert_eq!(stand.seen(), []);
+        assert_eq!(fixture.seen(), []);
     }
 }
 
 #[test]
 fn every_peer_report_is_observed_and_counted() {
-    let mut stand = Stand::start("", GossipHealth::Running);
-    let mut client = stand.connect(None);
-    stand.pass(SECOND / 2);
+    let mut fixture = Fixture::start("", GossipHealth::Running);
+    let mut client = fixture.connect(None);
+    fixture.pass(SECOND / 2);
     for node in ["b", "c", "b"] {
-        stand.receive(heard(node));
+        fixture.receive(heard(node));
     }
-    stand.receive(GossipNews::Status { host: HostId::new("b"), incarnation: 1, status: HostStatus::default() });
+    fixture.receive(GossipNews::Status { host: HostId::new("b"), incarnation: 1, status: HostStatus::default() });
     let service = ServiceName::parse(S).unwrap();
-    stand.receive(GossipNews::Withdrawn { host: HostId::new("b"), service });
-    let seen = stand.seen();
-    assert!(seen.iter().all(|(at, what)| *at == stand.now && what.starts_with("Report(")), "{seen:?}");
-    assert_eq!((seen.len(), stand.counter(&mut client, "testimonies_heard")), (3, 3));
+    fixture.receive(GossipNews::Withdrawn { host: HostId::new("b"), service });
+    let seen = fixture.seen();
+    assert!(seen.iter().all(|(at, what)| *at == fixture.now && what.starts_with("Report(")), "{seen:?}");
+    assert_eq!((seen.len(), fixture.counter(&mut client, "testimonies_heard")), (3, 3));
 }
 
 /// The override ends half a second before the peer's news arrives, and the driver is not woken in between.
 #[test]
 fn what_was_due_is_observed_before_what_the_mail_brings() {
-    let mut stand = Stand::start("", GossipHealth::Running);
-    let mut root = stand.connect(Some(0));
+    let mut fixture = Fixture::start("", GossipHealth::Running);
+    let mut root = fixture.connect(Some(0));
     let (service, action) = (S.to_owned(), WireAction::Disable);
-    stand.ask(&mut root, Request::Operate { service, action, for_ms: Some(500), reason: None });
-    stand.seen();
-    stand.now = stand.now + SECOND;
-    stand.receive(heard("b"));
-    let seen = stand.seen();
+    fixture.ask(&mut root, Request::Operate { service, action, for_ms: Some(500), reason: None });
+    fixture.seen();
+    fixture.now = fixture.now + SECOND;
+    fixture.receive(heard("b"));
+    let seen = fixture.seen();
     assert!(seen[0].1.contains("OverrideExpired") && seen[1].1.starts_with("Report("), "{seen:?}");
     assert_eq!(seen.len(), 2);
 }
 
 #[test]
 fn alerts_go_out_with_the_turn_that_raised_them_and_its_time() {
-    let mut stand = Stand::new();
-    let mut client = stand.connect(None);
-    stand.now = stand.now + SECOND;
-    stand.driver.engine.registry.effects().alerts.push(alert());
-    stand.driver.wake(stand.now);
-    assert_eq!(stand.alerts.try_recv(), Ok(RaisedAlert { alert: alert(), at: stand.now }));
-    assert_eq!(stand.counter(&mut client, "alerts_raised"), 1);
+    let mut fixture = Fixture::new();
+    let mut client = fixture.connect(None);
+    fixture.now = fixture.now + SECOND;
+    fixture.driver.engine.registry.effects().alerts.push(alert());
+    fixture.driver.wake(fixture.now);
+    assert_eq!(fixture.alerts.try_recv(), Ok(RaisedAlert { alert: alert(), at: fixture.now }));
+    assert_eq!(fixture.counter(&mut client, "alerts_raised"), 1);
 }
 
 #[test]
 fn alerts_that_find_no_room_are_lost_and_counted() {
-    let mut stand = Stand::new();
-    let mut client = stand.connect(None);
-    stand.driver.engine.registry.effects().alerts.extend(std::iter::repeat_n(alert(), ALERTS_MAX));
-    stand.driver.wake(stand.now);
-    assert_eq!(stand.counter(&mut client, "alerts_lost"), 0);
-    stand.driver.engine.registry.effects().alerts.push(alert());
-    stand.driver.wake(stand.now);
-    assert_eq!(stand.counter(&mut client, "alerts_lost"), 1);
-    assert_eq!(std::iter::from_fn(|| stand.alerts.try_recv().ok()).count(), ALERTS_MAX);
+    let mut fixture = Fixture::new();
+    let mut client = fixture.connect(None);
+    fixture.driver.engine.registry.effects().alerts.extend(std::iter::repeat_n(alert(), ALERTS_MAX));
+    fixture.driver.wake(fixture.now);
+    assert_eq!(fixture.counter(&mut client, "alerts_lost"), 0);
+    fixture.driver.engine.registry.effects().alerts.push(alert());
+    fixture.driver.wake(fixture.now);
+    assert_eq!(fixture.counter(&mut client, "alerts_lost"), 1);
+    assert_eq!(std::iter::from_fn(|| fixture.alerts.try_recv().ok()).count(), ALERTS_MAX);
 }
 
 #[test]
 fn what_happens_to_the_host_is_observed_counted_and_published_soon() {
-    let mut stand = Stand::new();
-    let mut client = stand.connect(None);
-    stand.pass(SECOND / 2);
+    let mut fixture = Fixture::new();
+    let mut client = fixture.connect(None);
+    fixture.pass(SECOND / 2);
     let all = [
         HostNotice::Isolated(true),
         HostNotice::Outlier(true),
         HostNotice::Isolated(false),
         HostNotice::Outlier(false),
     ];
-    stand.driver.engine.registry.effects().host.extend(all);
-    stand.driver.wake(stand.now);
-    let seen: Vec<String> = stand.seen().into_iter().map(|(_, what)| what).collect();
+    fixture.driver.engine.registry.effects().host.extend(all);
+    fixture.driver.wake(fixture.now);
+    let seen: Vec<String> = fixture.seen().into_iter().map(|(_, what)| what).collect();
     assert_eq!(seen, ["Host(Isolated(true))", "Host(Outlier(true))", "Host(Isolated(false))", "Host(Outlier(false))"]);
-    assert_eq!(stand.counter(&mut client, "became_deaf"), 1);
-    assert_eq!(stand.counter(&mut client, "became_sick"), 1);
-    assert_eq!(stand.driver.engine.published_at, stand.now, "at once, half a second after the last time");
+    assert_eq!(fixture.counter(&mut client, "became_deaf"), 1);
+    assert_eq!(fixture.counter(&mut client, "became_sick"), 1);
+    assert_eq!(fixture.driver.engine.published_at, fixture.now, "at once, half a second after the last time");
 }
 
 #[test]
 fn the_steps_of_openings_are_observed_and_counted_by_what_they_are() {
-    let mut stand = Stand::new();
-    let mut client = stand.connect(None);
+    let mut fixture = Fixture::new();
+    let mut client = fixture.connect(None);
     for how in [WayIn::Started, WayIn::Joined, WayIn::Adopted, WayIn::Adopted] {
-        notice(&mut stand, entered(3, how));
+        notice(&mut fixture, entered(3, how));
     }
-    notice(&mut stand, ClusterNotice::HalfOpen { number: 3 });
-    notice(&mut stand, ClusterNotice::Probe { number: 3, probe: 1 });
-    notice(&mut stand, ClusterNotice::Probed { number: 3, probe: 1, good: true });
-    notice(&mut stand, ClusterNotice::Left { number: 3, reason: Reason::ProbesSucceeded { probes: 1 } });
-    assert_eq!(stand.seen().len(), 8);
+    notice(&mut fixture, ClusterNotice::HalfOpen { number: 3 });
+    notice(&mut fixture, ClusterNotice::Probe { number: 3, probe: 1 });
+    notice(&mut fixture, ClusterNotice::Probed { number: 3, probe: 1, good: true });
+    notice(&mut fixture, ClusterNotice::Left { number: 3, reason: Reason::ProbesSucceeded { probes: 1 } });
+    assert_eq!(fixture.seen().len(), 8);
     let counted = ["openings_started", "openings_joined", "openings_adopted", "probes_claimed"];
-    assert_eq!(counted.map(|name| stand.counter(&mut client, name)), [1, 1, 2, 1]);
+    assert_eq!(counted.map(|name| fixture.counter(&mut client, name)), [1, 1, 2, 1]);
 }
 
 #[test]
 fn watchers_are_told_every_step_of_an_opening_with_its_number_and_evidence() {
-    let mut stand = Stand::new();
-    let mut watcher = stand.connect(None);
-    stand.ask(&mut watcher, Request::Watch);
-    notice(&mut stand, entered(3, WayIn::Joined));
-    notice(&mut stand, ClusterNotice::HalfOpen { number: 3 });
-    notice(&mut stand, ClusterNotice::Probe { number: 3, probe: 1 });
-    notice(&mut stand, ClusterNotice::Probed { number: 3, probe: 1, good: false });
-    notice(&mut stand, ClusterNotice::Left { number: 3, reason: Reason::ProbesSucceeded { probes: 1 } });
+    let mut fixture = Fixture::new();
+    let mut watcher = fixture.connect(None);
+    fixture.ask(&mut watcher, Request::Watch);
+    notice(&mut fixture, entered(3, WayIn::Joined));
+    notice(&mut fixture, ClusterNotice::HalfOpen { number: 3 });
+    notice(&mut fixture, ClusterNotice::Probe { number: 3, probe: 1 });
+    notice(&mut fixture, ClusterNotice::Probed { number: 3, probe: 1, good: false });
+    notice(&mut fixture, ClusterNotice::Left { number: 3, reason: Reason::ProbesSucceeded { probes: 1 } });
     let reason = crate::encoding::reason(&Reason::ProbesSucceeded { probes: 1 });
     let judged = judgement(&Judgement::default());
     let steps = [
@@ -191,20 +191,20 @@ fn watchers_are_told_every_step_of_an_opening_with_its_number_and_evidence() {
 /// Also where what the agent does with calls stays the same, as for a host that moves on to a higher number.
 #[test]
 fn a_change_of_place_is_published_at_once() {
-    let mut stand = Stand::new();
-    stand.pass(SECOND / 2);
-    notice(&mut stand, entered(3, WayIn::Adopted));
-    assert_eq!(stand.driver.engine.published_at, stand.now);
-    notice(&mut stand, entered(4, WayIn::Adopted));
-    assert_eq!(stand.driver.next_wake(), stand.now + PUBLISH_PAUSE);
+    let mut fixture = Fixture::new();
+    fixture.pass(SECOND / 2);
+    notice(&mut fixture, entered(3, WayIn::Adopted));
+    assert_eq!(fixture.driver.engine.published_at, fixture.now);
+    notice(&mut fixture, entered(4, WayIn::Adopted));
+    assert_eq!(fixture.driver.next_wake(), fixture.now + PUBLISH_PAUSE);
 }
 
 #[test]
 fn that_gossip_is_degraded_is_shown() {
-    let mut stand = Stand::start("cluster: {authority: advisory}", GossipHealth::Running);
-    let mut client = stand.connect(None);
-    stand.receive(GossipNews::Health { health: GossipHealth::Degraded, incarnation: 4 });
-    let agent = stand.page(&mut client, None, 1, WithPeers::No).agent;
+    let mut fixture = Fixture::start("cluster: {authority: advisory}", GossipHealth::Running);
+    let mut client = fixture.connect(None);
+    fixture.receive(GossipNews::Health { health: GossipHealth::Degraded, incarnation: 4 });
+    let agent = fixture.page(&mut client, None, 1, WithPeers::No).agent;
     assert_eq!((agent.gossip, agent.incarnation), (GossipHealth::Degraded, 4));
     assert_eq!(agent.authority, breaker_client::wire::Authority::Advisory);
 }

@@ -4,62 +4,62 @@ use breaker_client::wire::{DetailsPage, Known, Reason, ServiceDetails};
 
 use super::*;
 
-fn details(stand: &mut Stand, client: &mut Client, request: Request) -> DetailsPage {
-    match stand.ask(client, request) {
+fn details(fixture: &mut Fixture, client: &mut Client, request: Request) -> DetailsPage {
+    match fixture.ask(client, request) {
         Response::Details(page) => page,
         other => panic!("{other:?}"),
     }
 }
 
-fn of(stand: &mut Stand, client: &mut Client, service: &str) -> ServiceDetails {
+fn of(fixture: &mut Fixture, client: &mut Client, service: &str) -> ServiceDetails {
     let request = Request::Details { service: Some(service.to_owned()), after: None, limit: 1 };
-    details(stand, client, request).services.remove(0)
+    details(fixture, client, request).services.remove(0)
 }
 
 #[test]
 fn a_name_that_nobody_called_and_no_policy_names_is_unknown_and_near_ones_are_told() {
-    let mut stand = Stand::with("services: {search: {circuit_breaker: {enforce: 0%}}, orders/*: {}}");
-    let mut client = stand.connect(Some(AGENT));
-    stand.acquire(&mut client, "payments");
-    let known = |stand: &mut Stand, client: &mut Client, service: &str| of(stand, client, service).known;
-    assert_eq!(known(&mut stand, &mut client, "payments"), Known::Called);
-    assert_eq!(known(&mut stand, &mut client, "search"), Known::Configured);
-    assert_eq!(known(&mut stand, &mut client, "orders/eu"), Known::Configured);
+    let mut fixture = Fixture::with("services: {search: {circuit_breaker: {enforce: 0%}}, orders/*: {}}");
+    let mut client = fixture.connect(Some(AGENT));
+    fixture.acquire(&mut client, "payments");
+    let known = |fixture: &mut Fixture, client: &mut Client, service: &str| of(fixture, client, service).known;
+    assert_eq!(known(&mut fixture, &mut client, "payments"), Known::Called);
+    assert_eq!(known(&mut fixture, &mut client, "search"), Known::Configured);
+    assert_eq!(known(&mut fixture, &mut client, "orders/eu"), Known::Configured);
 
-    let unknown = of(&mut stand, &mut client, "Paymnets");
+    let unknown = of(&mut fixture, &mut client, "Paymnets");
     assert_eq!((unknown.known, unknown.similar), (Known::Unknown, vec!["payments".to_owned()]));
-    assert!(of(&mut stand, &mut client, "xyz").similar.is_empty());
+    assert!(of(&mut fixture, &mut client, "xyz").similar.is_empty());
     // A report without an acquire also marks the service and its ancestors as called.
-    stand.ask(&mut client, Request::ReportBatch { entries: vec![entry("jobs/nightly", CallReport::success(), 1)] });
-    assert_eq!(known(&mut stand, &mut client, "jobs/nightly"), Known::Called);
-    assert_eq!(known(&mut stand, &mut client, "jobs"), Known::Called);
-    assert_eq!(known(&mut stand, &mut client, "job"), Known::Unknown);
+    fixture.ask(&mut client, Request::ReportBatch { entries: vec![entry("jobs/nightly", CallReport::success(), 1)] });
+    assert_eq!(known(&mut fixture, &mut client, "jobs/nightly"), Known::Called);
+    assert_eq!(known(&mut fixture, &mut client, "jobs"), Known::Called);
+    assert_eq!(known(&mut fixture, &mut client, "job"), Known::Unknown);
     // An override does not make a name known.
-    stand.ask(&mut client, operate("paymnets", WireAction::Disable));
-    assert_eq!(known(&mut stand, &mut client, "paymnets"), Known::Unknown);
+    fixture.ask(&mut client, operate("paymnets", WireAction::Disable));
+    assert_eq!(known(&mut fixture, &mut client, "paymnets"), Known::Unknown);
 }
 
 #[test]
 fn shadow_mode_is_told() {
-    let mut stand = Stand::with("services: {search: {circuit_breaker: {enforce: 0%}}}");
-    let mut client = stand.connect(None);
-    assert_eq!(of(&mut stand, &mut client, "search").enforced_ppm, 0);
-    assert_eq!(of(&mut stand, &mut client, "payments").enforced_ppm, 1_000_000);
+    let mut fixture = Fixture::with("services: {search: {circuit_breaker: {enforce: 0%}}}");
+    let mut client = fixture.connect(None);
+    assert_eq!(of(&mut fixture, &mut client, "search").enforced_ppm, 0);
+    assert_eq!(of(&mut fixture, &mut client, "payments").enforced_ppm, 1_000_000);
 }
 
 #[test]
 fn pages_show_each_service_once_and_every_notice() {
-    let mut stand = Stand::new();
+    let mut fixture = Fixture::new();
     let amiss = Reason { code: "wrong_key".to_owned(), text: "no peer has our key".to_owned() };
-    stand.driver.engine.notices.update(crate::notices::Source::Gossip, vec![amiss.clone()], MonoTime::START);
-    let mut client = stand.connect(None);
+    fixture.driver.engine.notices.update(crate::notices::Source::Gossip, vec![amiss.clone()], MonoTime::START);
+    let mut client = fixture.connect(None);
     let names = ["a", "b", "c", "d", "e"];
     for name in names {
-        stand.acquire(&mut client, name);
+        fixture.acquire(&mut client, name);
     }
     let (mut seen, mut after) = (Vec::new(), None);
     loop {
-        let page = details(&mut stand, &mut client, Request::Details { service: None, after, limit: 2 });
+        let page = details(&mut fixture, &mut client, Request::Details { service: None, after, limit: 2 });
         assert_eq!(page.notices, std::slice::from_ref(&amiss));
         seen.extend(page.services.into_iter().map(|service| service.service));
         after = page.next;
@@ -69,5 +69,5 @@ fn pages_show_each_service_once_and_every_notice() {
     }
     assert_eq!(seen, names);
     let none = Request::Details { service: None, after: None, limit: 0 };
-    assert_eq!(refused(&stand.ask(&mut client, none)), FailureCode::InvalidArgument);
+    assert_eq!(refused(&fixture.ask(&mut client, none)), FailureCode::InvalidArgument);
 }

@@ -2,15 +2,15 @@
 
 use super::*;
 use crate::core::breaker::state::StateKind;
-use crate::core::digest::{FailureDigest, HostStatus, Phase, Stay};
+use crate::core::digest::{FailureDigest, HostStatus, Participation, Phase};
 use crate::core::name::ServiceName;
 use crate::core::recovery::probes::Probes;
 use crate::driver::engine::PUBLISH_PAUSE;
 use crate::driver::publish::is_equivalent;
 
 /// What was published since the last look, if anything was.
-fn news(stand: &mut Stand) -> Option<Published> {
-    stand.published.has_changed().unwrap().then(|| stand.published.borrow_and_update().clone())
+fn news(fixture: &mut Fixture) -> Option<Published> {
+    fixture.published.has_changed().unwrap().then(|| fixture.published.borrow_and_update().clone())
 }
 
 fn digest(service: &str, total: u64) -> FailureDigest {
@@ -20,25 +20,25 @@ fn digest(service: &str, total: u64) -> FailureDigest {
 
 #[test]
 fn an_agent_says_nothing_of_services_that_are_well() {
-    let mut stand = Stand::new();
-    let mut client = stand.connect(None);
-    stand.pass(PUBLISH_EVERY);
-    assert!(news(&mut stand).expect("it says how it is set").digests.is_empty());
+    let mut fixture = Fixture::new();
+    let mut client = fixture.connect(None);
+    fixture.pass(PUBLISH_EVERY);
+    assert!(news(&mut fixture).expect("it says how it is set").digests.is_empty());
     for _ in 0..100 {
-        let permit = stand.granted(&mut client, S);
-        stand.report(&mut client, permit, CallReport::success());
-        stand.pass(SECOND / 10);
+        let permit = fixture.granted(&mut client, S);
+        fixture.report(&mut client, permit, CallReport::success());
+        fixture.pass(SECOND / 10);
     }
-    assert!(stand.published.borrow().digests.is_empty());
+    assert!(fixture.published.borrow().digests.is_empty());
 }
 
 #[test]
 fn a_trip_is_published_at_once() {
-    let mut stand = Stand::new();
-    let mut client = stand.connect(None);
-    stand.pass(SECOND / 2);
-    stand.trip(&mut client, S);
-    let published = news(&mut stand).expect("it was published with the mail that brought it");
+    let mut fixture = Fixture::new();
+    let mut client = fixture.connect(None);
+    fixture.pass(SECOND / 2);
+    fixture.trip(&mut client, S);
+    let published = news(&mut fixture).expect("it was published with the mail that brought it");
     let digest = published.digests.values().next().unwrap();
     assert_eq!((digest.service.as_str(), digest.state), (S, StateKind::Open));
     assert_eq!((digest.total, digest.failed, digest.age), (10, 10, Duration::ZERO));
@@ -47,36 +47,36 @@ fn a_trip_is_published_at_once() {
 /// Counts are published for just over a minute. After that only the age changes.
 #[test]
 fn at_rest_digests_grow_older_and_wake_nobody() {
-    let mut stand = Stand::new();
-    let mut client = stand.connect(None);
-    stand.pass(SECOND);
-    stand.trip(&mut client, S);
-    let tripped = stand.now;
-    stand.pass(SECOND * 90);
-    stand.published.borrow_and_update();
-    stand.pass(SECOND * 60);
-    assert_eq!(news(&mut stand), None);
-    let age = stand.published.borrow().digests.values().next().unwrap().age;
+    let mut fixture = Fixture::new();
+    let mut client = fixture.connect(None);
+    fixture.pass(SECOND);
+    fixture.trip(&mut client, S);
+    let tripped = fixture.now;
+    fixture.pass(SECOND * 90);
+    fixture.published.borrow_and_update();
+    fixture.pass(SECOND * 60);
+    assert_eq!(news(&mut fixture), None);
+    let age = fixture.published.borrow().digests.values().next().unwrap().age;
     assert!(
-        age > stand.now.since(tripped) - SECOND - PUBLISH_PAUSE,
+        age > fixture.now.since(tripped) - SECOND - PUBLISH_PAUSE,
         "who looks all the same sees the present: {age:?}"
     );
 }
 
 #[test]
 fn new_counts_are_published_within_a_second() {
-    let mut stand = Stand::new();
-    let mut client = stand.connect(None);
+    let mut fixture = Fixture::new();
+    let mut client = fixture.connect(None);
     for failures in 1..4 {
-        let permit = stand.granted(&mut client, S);
-        stand.report(&mut client, permit, CallReport::failure("connect"));
-        assert_eq!(news(&mut stand), None);
-        stand.pass(PUBLISH_EVERY);
-        let published = news(&mut stand).expect("a count has changed");
+        let permit = fixture.granted(&mut client, S);
+        fixture.report(&mut client, permit, CallReport::failure("connect"));
+        assert_eq!(news(&mut fixture), None);
+        fixture.pass(PUBLISH_EVERY);
+        let published = news(&mut fixture).expect("a count has changed");
         assert_eq!(published.digests.values().next().unwrap().failed, failures);
     }
-    stand.pass(SECOND * 90);
-    let published = news(&mut stand).expect("that it is well again is news too");
+    fixture.pass(SECOND * 90);
+    let published = news(&mut fixture).expect("that it is well again is news too");
     assert!(published.digests.is_empty());
 }
 
@@ -84,25 +84,25 @@ fn new_counts_are_published_within_a_second() {
 #[test]
 fn a_promise_that_is_not_kept_is_taken_back_at_once_and_not_with_the_counts_of_the_second() {
     let tripless = "defaults: {circuit_breaker: {failure_threshold: 1000}}";
-    let mut stand = Stand::start(tripless, GossipHealth::Running);
-    let mut client = stand.connect(None);
-    let call = |stand: &mut Stand, client: &mut Client, call| {
-        stand.pass(Duration::from_millis(10));
-        let permit = stand.granted(client, S);
-        stand.report(client, permit, call);
+    let mut fixture = Fixture::start(tripless, GossipHealth::Running);
+    let mut client = fixture.connect(None);
+    let call = |fixture: &mut Fixture, client: &mut Client, call| {
+        fixture.pass(Duration::from_millis(10));
+        let permit = fixture.granted(client, S);
+        fixture.report(client, permit, call);
     };
-    let rates = |stand: &Stand| stand.published.borrow().host.rates.len();
-    (0..470).for_each(|_| call(&mut stand, &mut client, CallReport::success()));
-    let failing_since = stand.now;
-    while stand.driver.engine.registry.cluster().status().rates.len() == 1 {
-        call(&mut stand, &mut client, CallReport::failure("http_503"));
-        assert!(stand.now.since(failing_since) < SECOND);
+    let rates = |fixture: &Fixture| fixture.published.borrow().host.rates.len();
+    (0..470).for_each(|_| call(&mut fixture, &mut client, CallReport::success()));
+    let failing_since = fixture.now;
+    while fixture.driver.engine.registry.cluster().status().rates.len() == 1 {
+        call(&mut fixture, &mut client, CallReport::failure("http_503"));
+        assert!(fixture.now.since(failing_since) < SECOND);
     }
-    let withdrawn = stand.now;
-    assert!(stand.driver.engine.published_at > failing_since, "it was promised once more meanwhile");
-    stand.pass(PUBLISH_PAUSE);
-    assert_eq!(rates(&stand), 0);
-    assert!(withdrawn.since(failing_since) > SECOND / 2 && stand.now < failing_since + SECOND * 5 / 4);
+    let withdrawn = fixture.now;
+    assert!(fixture.driver.engine.published_at > failing_since, "it was promised once more meanwhile");
+    fixture.pass(PUBLISH_PAUSE);
+    assert_eq!(rates(&fixture), 0);
+    assert!(withdrawn.since(failing_since) > SECOND / 2 && fixture.now < failing_since + SECOND * 5 / 4);
 }
 
 #[test]
@@ -116,15 +116,16 @@ fn a_second_stay_in_the_same_state_is_news() {
 
 #[test]
 fn what_is_only_older_or_numbered_anew_is_no_news() {
-    let stay = |number, age| Stay { number, phase: Phase::Open, age, probes: Probes::default() };
-    let of = |stay, sequence| Published::from_iter([FailureDigest { stay, sequence, ..digest(S, 5) }]);
-    let before = of(Some(stay(3, SECOND)), 1);
-    assert!(is_equivalent(&before, &of(Some(stay(3, SECOND * 2)), 2)));
-    for other in [Some(stay(4, SECOND * 2)), Some(stay(3, SECOND / 2)), None] {
+    let participation = |number, age| Participation { number, phase: Phase::Open, age, probes: Probes::default() };
+    let of =
+        |participation, sequence| Published::from_iter([FailureDigest { participation, sequence, ..digest(S, 5) }]);
+    let before = of(Some(participation(3, SECOND)), 1);
+    assert!(is_equivalent(&before, &of(Some(participation(3, SECOND * 2)), 2)));
+    for other in [Some(participation(4, SECOND * 2)), Some(participation(3, SECOND / 2)), None] {
         assert!(!is_equivalent(&before, &of(other, 2)), "{other:?}");
     }
     assert!(!is_equivalent(&of(None, 1), &before));
-    let probed = Stay { probes: Probes { claimed: 1, ..Probes::default() }, ..stay(3, SECOND) };
+    let probed = Participation { probes: Probes { claimed: 1, ..Probes::default() }, ..participation(3, SECOND) };
     assert!(!is_equivalent(&before, &of(Some(probed), 2)));
     let of_host = Published { host: HostStatus { outlier: true, ..HostStatus::default() }, ..before.clone() };
     assert!(!is_equivalent(&before, &of_host));
@@ -133,16 +134,16 @@ fn what_is_only_older_or_numbered_anew_is_no_news() {
 /// Making the digests of thousands of services for each of thousands of trips would be all an agent does.
 #[test]
 fn many_trips_in_a_moment_are_published_together() {
-    let mut stand = Stand::new();
-    let mut client = stand.connect(None);
-    stand.pass(SECOND * 3 / 2);
+    let mut fixture = Fixture::new();
+    let mut client = fixture.connect(None);
+    fixture.pass(SECOND * 3 / 2);
     let mut published = 0;
     for number in 0..500 {
-        stand.trip(&mut client, &format!("s{number}"));
-        published += usize::from(news(&mut stand).is_some());
-        stand.pass(Duration::from_micros(50));
+        fixture.trip(&mut client, &format!("s{number}"));
+        published += usize::from(news(&mut fixture).is_some());
+        fixture.pass(Duration::from_micros(50));
     }
     assert_eq!(published, 1);
-    stand.pass(PUBLISH_PAUSE);
-    assert_eq!(news(&mut stand).unwrap().digests.len(), 500, "and none of them waits longer than the pause");
+    fixture.pass(PUBLISH_PAUSE);
+    assert_eq!(news(&mut fixture).unwrap().digests.len(), 500, "and none of them waits longer than the pause");
 }

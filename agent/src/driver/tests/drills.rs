@@ -27,17 +27,17 @@ fn newest(response: Response) -> DrillReport {
 }
 
 /// A host whose application has called the service, and an operator.
-fn stand(yaml: &str) -> (Stand, Client, Client) {
-    let mut stand = Stand::start(yaml, GossipHealth::Running);
-    let (mut app, operator) = (stand.connect(Some(USER)), stand.connect(Some(OPERATOR)));
-    good(&mut stand, &mut app, 20);
-    (stand, app, operator)
+fn fixture(yaml: &str) -> (Fixture, Client, Client) {
+    let mut fixture = Fixture::start(yaml, GossipHealth::Running);
+    let (mut app, operator) = (fixture.connect(Some(USER)), fixture.connect(Some(OPERATOR)));
+    good(&mut fixture, &mut app, 20);
+    (fixture, app, operator)
 }
 
-fn good(stand: &mut Stand, app: &mut Client, calls: u32) {
+fn good(fixture: &mut Fixture, app: &mut Client, calls: u32) {
     for _ in 0..calls {
-        let permit = stand.granted(app, S);
-        stand.report(app, permit, CallReport::success());
+        let permit = fixture.granted(app, S);
+        fixture.report(app, permit, CallReport::success());
     }
 }
 
@@ -63,11 +63,11 @@ fn peer(node: &str, liveness: Liveness) -> MemberView {
 
 #[test]
 fn nobody_may_start_one_who_is_no_operator_or_where_it_is_not_allowed() {
-    let (mut stand, mut app, mut operator) = stand("");
-    assert_eq!(refused(&stand.ask(&mut app, drill(ALL))), FailureCode::NotPermitted);
-    assert_eq!(refused(&stand.ask(&mut operator, drill(ALL))), FailureCode::InvalidArgument);
-    let (mut stand, mut app, mut operator) = self::stand(POLICY);
-    assert_eq!(refused(&stand.ask(&mut app, drill(ALL))), FailureCode::NotPermitted);
+    let (mut fixture, mut app, mut operator) = fixture("");
+    assert_eq!(refused(&fixture.ask(&mut app, drill(ALL))), FailureCode::NotPermitted);
+    assert_eq!(refused(&fixture.ask(&mut operator, drill(ALL))), FailureCode::InvalidArgument);
+    let (mut fixture, mut app, mut operator) = self::fixture(POLICY);
+    assert_eq!(refused(&fixture.ask(&mut app, drill(ALL))), FailureCode::NotPermitted);
     let wrong = [
         Faults { fail_ppm: 0, ..ALL },
         Faults { fail_ppm: 1_000_001, ..ALL },
@@ -77,37 +77,37 @@ fn nobody_may_start_one_who_is_no_operator_or_where_it_is_not_allowed() {
         Faults { delay_ms: 30_001, ..ALL },
     ];
     for faults in wrong {
-        assert_eq!(refused(&stand.ask(&mut operator, drill(faults))), FailureCode::InvalidArgument, "{faults:?}");
+        assert_eq!(refused(&fixture.ask(&mut operator, drill(faults))), FailureCode::InvalidArgument, "{faults:?}");
     }
-    assert_eq!(newest(stand.ask(&mut operator, drill(ALL))).state, DrillState::Failing);
-    assert_eq!(refused(&stand.ask(&mut operator, drill(ALL))), FailureCode::InvalidArgument, "one is going on");
+    assert_eq!(newest(fixture.ask(&mut operator, drill(ALL))).state, DrillState::Failing);
+    assert_eq!(refused(&fixture.ask(&mut operator, drill(ALL))), FailureCode::InvalidArgument, "one is going on");
 }
 
 #[test]
 fn the_breaker_of_the_drill_opens_and_closes_and_the_real_one_learns_of_nothing() {
-    let (mut stand, mut app, mut operator) = stand(POLICY);
-    stand.ask(&mut operator, drill(ALL));
-    let before = stand.service(&mut operator, S);
-    let answers: Vec<Response> = (0..30).map(|_| stand.acquire(&mut app, S)).collect();
+    let (mut fixture, mut app, mut operator) = fixture(POLICY);
+    fixture.ask(&mut operator, drill(ALL));
+    let before = fixture.service(&mut operator, S);
+    let answers: Vec<Response> = (0..30).map(|_| fixture.acquire(&mut app, S)).collect();
     assert!(answers.iter().all(|answer| reason(answer) == Some(DRILL)), "{answers:?}");
-    let report = newest(stand.ask(&mut operator, Request::Drills));
+    let report = newest(fixture.ask(&mut operator, Request::Drills));
     assert_eq!((report.hosts[0].failed, report.hosts[0].refused), (10, 20), "ten in a row open it");
     assert!(report.hosts[0].opened_ms.is_some());
 
     // The faults are over, and three good probes close it.
-    stand.pass(SECOND * 11);
-    good(&mut stand, &mut app, 3);
-    stand.pass(SECOND);
-    let report = newest(stand.ask(&mut operator, Request::Drills));
+    fixture.pass(SECOND * 11);
+    good(&mut fixture, &mut app, 3);
+    fixture.pass(SECOND);
+    let report = newest(fixture.ask(&mut operator, Request::Drills));
     assert_eq!((report.state.clone(), report.has_passed()), (DrillState::Over, Some(true)), "{report:?}");
 
-    let after = stand.service(&mut operator, S);
+    let after = fixture.service(&mut operator, S);
     assert_eq!((after.state, after.window.failed), (State::Closed, 0));
     assert_eq!((after.granted, after.rejected), (before.granted + 3, 30), "the totals are those of the caller");
-    let outage_stats = stand.driver.queries().measures(stand.now, None).services[0].outage_stats;
-    assert_eq!((outage_stats.refused, outage_stats.prevented_ppm, outage_stats.trips), ([0, 0, 0, 30], 0, 0));
-    assert_eq!(stand.published.borrow().host.rates.len(), 1);
-    let Response::Incidents(page) = stand.ask(&mut operator, Request::Incidents { service: None, cluster: false })
+    let outage_stats = fixture.driver.queries().measures(fixture.now, None).services[0].outage_stats;
+    assert_eq!((outage_stats.rejected, outage_stats.prevented_ppm, outage_stats.trips), ([0, 0, 0, 30], 0, 0));
+    assert_eq!(fixture.published.borrow().host.rates.len(), 1);
+    let Response::Incidents(page) = fixture.ask(&mut operator, Request::Incidents { service: None, cluster: false })
     else {
         panic!("an answer was expected")
     };
@@ -117,70 +117,70 @@ fn the_breaker_of_the_drill_opens_and_closes_and_the_real_one_learns_of_nothing(
 #[test]
 fn after_steady_successes_only_a_drill_that_fails_every_call_trips_at_once() {
     for (fail_ppm, trips) in [(1_000_000, true), (900_000, false)] {
-        let (mut stand, mut app, mut operator) = stand("drills: on");
+        let (mut fixture, mut app, mut operator) = fixture("drills: on");
         for _ in 0..6 {
-            stand.pass(SECOND);
-            good(&mut stand, &mut app, 20);
+            fixture.pass(SECOND);
+            good(&mut fixture, &mut app, 20);
         }
-        stand.ask(&mut operator, drill(Faults { fail_ppm, ..ALL }));
+        fixture.ask(&mut operator, drill(Faults { fail_ppm, ..ALL }));
         for _ in 0..30 {
-            stand.acquire(&mut app, S);
+            fixture.acquire(&mut app, S);
         }
-        let report = newest(stand.ask(&mut operator, Request::Drills));
+        let report = newest(fixture.ask(&mut operator, Request::Drills));
         assert_eq!(report.hosts[0].opened_ms.is_some(), trips, "{report:?}");
     }
 }
 
 #[test]
 fn a_delay_is_part_of_the_call_for_the_drill_alone() {
-    let (mut stand, mut app, mut operator) = stand(POLICY);
-    stand.ask(&mut operator, drill(Faults { fail_ppm: 0, delay_ms: 2_000, ..ALL }));
-    let Response::Delayed(delayed) = stand.acquire(&mut app, S) else { panic!("it has to wait") };
+    let (mut fixture, mut app, mut operator) = fixture(POLICY);
+    fixture.ask(&mut operator, drill(Faults { fail_ppm: 0, delay_ms: 2_000, ..ALL }));
+    let Response::Delayed(delayed) = fixture.acquire(&mut app, S) else { panic!("it has to wait") };
     assert_eq!(delayed.wait_us, 2_000_000);
     let permit = delayed.answer.unwrap().id.unwrap();
-    stand.pass(SECOND * 2);
-    stand.report(&mut app, permit, CallReport::success().took(Duration::from_millis(2_010)));
-    let window = stand.service(&mut operator, S).window;
+    fixture.pass(SECOND * 2);
+    fixture.report(&mut app, permit, CallReport::success().took(Duration::from_millis(2_010)));
+    let window = fixture.service(&mut operator, S).window;
     assert!(window.average_us.is_none_or(|us| us < 20_000), "{window:?}");
-    assert_eq!(stand.driver.engine.registry.services().view(S).unwrap().totals.took_us, 10_000);
+    assert_eq!(fixture.driver.engine.registry.services().view(S).unwrap().totals.took_us, 10_000);
 
     // A caller that gives up during the delay has made no call.
-    let ended = stand.service(&mut operator, S);
-    let Response::Delayed(delayed) = stand.acquire(&mut app, S) else { panic!("it has to wait") };
-    stand.pass(SECOND);
+    let ended = fixture.service(&mut operator, S);
+    let Response::Delayed(delayed) = fixture.acquire(&mut app, S) else { panic!("it has to wait") };
+    fixture.pass(SECOND);
     let call = CallReport::of(breaker_client::wire::Outcome::Abandoned).took(SECOND);
-    stand.report(&mut app, delayed.answer.unwrap().id.unwrap(), call);
-    assert_eq!(stand.service(&mut operator, S).window, ended.window);
+    fixture.report(&mut app, delayed.answer.unwrap().id.unwrap(), call);
+    assert_eq!(fixture.service(&mut operator, S).window, ended.window);
 }
 
 #[test]
 fn it_ends_when_calls_really_fail_when_a_host_is_gone_and_on_a_word() {
-    let (mut stand, mut app, mut operator) = stand(POLICY);
-    stand.ask(&mut operator, drill(Faults { fail_ppm: 1, ..ALL }));
+    let (mut fixture, mut app, mut operator) = fixture(POLICY);
+    fixture.ask(&mut operator, drill(Faults { fail_ppm: 1, ..ALL }));
     for _ in 0..3 {
-        let permit = stand.granted(&mut app, S);
-        stand.report(&mut app, permit, CallReport::failure("http_503"));
+        let permit = fixture.granted(&mut app, S);
+        fixture.report(&mut app, permit, CallReport::failure("http_503"));
     }
     let why = |report: DrillReport| match report.state {
         DrillState::Broken { why } => why,
         other => panic!("{other:?}"),
     };
-    let told = why(newest(stand.ask(&mut operator, Request::Drills)));
+    let told = why(newest(fixture.ask(&mut operator, Request::Drills)));
     assert_eq!(told, "3 of 23 real calls to payments failed");
-    assert_eq!(refused(&stand.ask(&mut operator, drill(ALL))), FailureCode::InvalidArgument, "they still do");
+    assert_eq!(refused(&fixture.ask(&mut operator, drill(ALL))), FailureCode::InvalidArgument, "they still do");
 
-    let (mut stand, mut app, mut operator) = self::stand(POLICY);
-    stand.receive(GossipNews::Members(vec![peer("a", Liveness::Live)]));
-    stand.ask(&mut operator, drill(ALL));
-    assert_eq!(reason(&stand.acquire(&mut app, S)), Some(DRILL));
-    stand.receive(GossipNews::Members(vec![peer("a", Liveness::Silent)]));
-    assert_eq!(why(newest(stand.ask(&mut operator, Request::Drills))), "a is no longer reachable");
-    assert_eq!(reason(&stand.acquire(&mut app, S)), None, "calls go as before");
+    let (mut fixture, mut app, mut operator) = self::fixture(POLICY);
+    fixture.receive(GossipNews::Members(vec![peer("a", Liveness::Live)]));
+    fixture.ask(&mut operator, drill(ALL));
+    assert_eq!(reason(&fixture.acquire(&mut app, S)), Some(DRILL));
+    fixture.receive(GossipNews::Members(vec![peer("a", Liveness::Silent)]));
+    assert_eq!(why(newest(fixture.ask(&mut operator, Request::Drills))), "a is no longer reachable");
+    assert_eq!(reason(&fixture.acquire(&mut app, S)), None, "calls go as before");
 
-    stand.ask(&mut operator, drill(ALL));
-    assert_eq!(refused(&stand.ask(&mut app, Request::EndDrill)), FailureCode::NotPermitted);
-    assert_eq!(why(newest(stand.ask(&mut operator, Request::EndDrill))), "stopped by user 999 on me");
-    assert_eq!(reason(&stand.acquire(&mut app, S)), None);
+    fixture.ask(&mut operator, drill(ALL));
+    assert_eq!(refused(&fixture.ask(&mut app, Request::EndDrill)), FailureCode::NotPermitted);
+    assert_eq!(why(newest(fixture.ask(&mut operator, Request::EndDrill))), "stopped by user 999 on me");
+    assert_eq!(reason(&fixture.acquire(&mut app, S)), None);
 }
 
 #[test]
@@ -202,41 +202,41 @@ fn a_host_takes_part_in_the_drill_of_a_peer_and_ends_with_it() {
         stage,
         seen: DrillCounts::default(),
     };
-    let receive = |stand: &mut Stand, status| {
-        stand.receive(GossipNews::Members(vec![peer("a", Liveness::Live)]));
-        stand.receive(GossipNews::Drill { host: HostId::new("a"), status: Some(Box::new(status)) });
+    let receive = |fixture: &mut Fixture, status| {
+        fixture.receive(GossipNews::Members(vec![peer("a", Liveness::Live)]));
+        fixture.receive(GossipNews::Drill { host: HostId::new("a"), status: Some(Box::new(status)) });
     };
     for (yaml, hosts, is_drilled) in [(POLICY, ["me"], true), (POLICY, ["b"], false), ("", ["me"], false)] {
-        let (mut stand, mut app, _) = stand(yaml);
-        stand.receive(GossipNews::Members(vec![peer("a", Liveness::Live)]));
+        let (mut fixture, mut app, _) = fixture(yaml);
+        fixture.receive(GossipNews::Members(vec![peer("a", Liveness::Live)]));
         let said = HostStatus { rates: vec![(ServiceName::parse(S).unwrap(), 9)], ..HostStatus::default() };
-        stand.receive(GossipNews::Status { host: HostId::new("a"), incarnation: 1, status: said });
-        receive(&mut stand, status(DrillStage::Failing, &hosts));
-        assert_eq!(reason(&stand.acquire(&mut app, S)) == Some(DRILL), is_drilled, "{yaml} {hosts:?}");
-        stand.pass(SECOND);
-        assert_eq!(stand.published.borrow().drill.is_some(), is_drilled);
-        receive(&mut stand, status(DrillStage::Broken("enough".to_owned()), &hosts));
-        assert_eq!(reason(&stand.acquire(&mut app, S)), None);
-        receive(&mut stand, status(DrillStage::Failing, &hosts));
-        assert_eq!(reason(&stand.acquire(&mut app, S)), None, "it does not begin again");
+        fixture.receive(GossipNews::Status { host: HostId::new("a"), incarnation: 1, status: said });
+        receive(&mut fixture, status(DrillStage::Failing, &hosts));
+        assert_eq!(reason(&fixture.acquire(&mut app, S)) == Some(DRILL), is_drilled, "{yaml} {hosts:?}");
+        fixture.pass(SECOND);
+        assert_eq!(fixture.published.borrow().drill.is_some(), is_drilled);
+        receive(&mut fixture, status(DrillStage::Broken("enough".to_owned()), &hosts));
+        assert_eq!(reason(&fixture.acquire(&mut app, S)), None);
+        receive(&mut fixture, status(DrillStage::Failing, &hosts));
+        assert_eq!(reason(&fixture.acquire(&mut app, S)), None, "it does not begin again");
     }
 }
 
 #[test]
 fn where_the_configuration_says_so_each_service_has_one_a_week_after_its_quietest_hour() {
     let yaml = "drills: weekly\nservices: {payments: {circuit_breaker: {failure_threshold: 10}}}";
-    let (mut stand, mut app, mut operator) = stand(yaml);
+    let (mut fixture, mut app, mut operator) = fixture(yaml);
     let mut began = Vec::new();
     for hour in 0..24 * 16 {
         // The fifth hour of each day is the quietest.
         for _ in 0..if hour % 24 == 4 { 5 } else { 20 } {
-            if let Response::Granted(Permit { id: Some(permit), .. }) = stand.acquire(&mut app, S) {
-                stand.report(&mut app, permit, CallReport::success());
+            if let Response::Granted(Permit { id: Some(permit), .. }) = fixture.acquire(&mut app, S) {
+                fixture.report(&mut app, permit, CallReport::success());
             }
         }
-        stand.now = stand.now + SECOND * 3_600;
-        stand.driver.wake(stand.now);
-        if let Response::Drills(drills) = stand.ask(&mut operator, Request::Drills)
+        fixture.now = fixture.now + SECOND * 3_600;
+        fixture.driver.wake(fixture.now);
+        if let Response::Drills(drills) = fixture.ask(&mut operator, Request::Drills)
             && drills.len() > began.len()
         {
             assert_eq!(drills[0].uid, None);
@@ -248,50 +248,50 @@ fn where_the_configuration_says_so_each_service_has_one_a_week_after_its_quietes
 
 #[test]
 fn switching_drills_off_ends_a_drill() {
-    let (mut stand, mut app, mut operator) = stand(POLICY);
-    stand.ask(&mut operator, drill(ALL));
-    let update = crate::config::Update::new(Config::default(), &stand.driver.engine.config);
-    stand.driver.apply(stand.now, Mail::Configure(Ok(update)));
-    assert_eq!(reason(&stand.acquire(&mut app, S)), None);
+    let (mut fixture, mut app, mut operator) = fixture(POLICY);
+    fixture.ask(&mut operator, drill(ALL));
+    let update = crate::config::Update::new(Config::default(), &fixture.driver.engine.config);
+    fixture.driver.apply(fixture.now, Mail::Configure(Ok(update)));
+    assert_eq!(reason(&fixture.acquire(&mut app, S)), None);
     let why = "drills were disabled on me".to_owned();
-    assert_eq!(newest(stand.ask(&mut operator, Request::Drills)).state, DrillState::Broken { why });
+    assert_eq!(newest(fixture.ask(&mut operator, Request::Drills)).state, DrillState::Broken { why });
 }
 
 #[test]
 fn only_hosts_that_allow_drills_are_drawn() {
-    let (mut stand, mut app, mut operator) = stand(POLICY);
+    let (mut fixture, mut app, mut operator) = fixture(POLICY);
     let off = |node| MemberView { agent: PeerAgent::Current(AgentInfo::default()), ..peer(node, Liveness::Live) };
-    stand.receive(GossipNews::Members(["a", "b", "c"].map(off).into()));
+    fixture.receive(GossipNews::Members(["a", "b", "c"].map(off).into()));
     for node in ["a", "b", "c"] {
         let status = HostStatus { rates: vec![(ServiceName::parse(S).unwrap(), 50_000)], ..HostStatus::default() };
-        stand.receive(GossipNews::Status { host: HostId::new(node), incarnation: 1, status });
+        fixture.receive(GossipNews::Status { host: HostId::new(node), incarnation: 1, status });
     }
-    assert_eq!(newest(stand.ask(&mut operator, drill(ALL))).drilled, 1);
-    assert_eq!(reason(&stand.acquire(&mut app, S)), Some(DRILL));
+    assert_eq!(newest(fixture.ask(&mut operator, drill(ALL))).drilled, 1);
+    assert_eq!(reason(&fixture.acquire(&mut app, S)), Some(DRILL));
 }
 
 #[test]
 fn the_drill_of_a_host_that_is_not_live_begins_only_if_it_soon_is() {
-    let (mut starter, _app, mut operator) = stand(POLICY);
+    let (mut starter, _app, mut operator) = fixture(POLICY);
     starter.ask(&mut operator, drill(ALL));
     let status = starter.driver.drills.status().map(Box::new);
     for (silence, expected) in [(SECOND, Some(DRILL)), (SECOND * 5, None)] {
-        let (mut stand, mut app, _operator) = stand(POLICY);
-        stand.receive(GossipNews::Members(vec![peer("a", Liveness::Silent)]));
-        stand.receive(GossipNews::Drill { host: HostId::new("a"), status: status.clone() });
-        assert_eq!(reason(&stand.acquire(&mut app, S)), None);
-        stand.pass(silence);
-        stand.receive(GossipNews::Members(vec![peer("a", Liveness::Live)]));
-        assert_eq!(reason(&stand.acquire(&mut app, S)), expected, "{silence:?}");
+        let (mut fixture, mut app, _operator) = fixture(POLICY);
+        fixture.receive(GossipNews::Members(vec![peer("a", Liveness::Silent)]));
+        fixture.receive(GossipNews::Drill { host: HostId::new("a"), status: status.clone() });
+        assert_eq!(reason(&fixture.acquire(&mut app, S)), None);
+        fixture.pass(silence);
+        fixture.receive(GossipNews::Members(vec![peer("a", Liveness::Live)]));
+        assert_eq!(reason(&fixture.acquire(&mut app, S)), expected, "{silence:?}");
     }
 }
 
 #[test]
 fn a_restart_keeps_the_drill_that_has_just_ended() {
-    let (mut stand, _app, mut operator) = stand(POLICY);
-    stand.ask(&mut operator, drill(ALL));
-    let ended = newest(stand.ask(&mut operator, Request::EndDrill));
-    let mut next = Stand::with(POLICY);
-    next.driver = next.driver.restored(stand.saved(), Duration::ZERO);
+    let (mut fixture, _app, mut operator) = fixture(POLICY);
+    fixture.ask(&mut operator, drill(ALL));
+    let ended = newest(fixture.ask(&mut operator, Request::EndDrill));
+    let mut next = Fixture::with(POLICY);
+    next.driver = next.driver.restored(fixture.saved(), Duration::ZERO);
     assert_eq!(newest(next.question(None, None, Request::Drills)), ended);
 }

@@ -10,13 +10,13 @@ use crate::core::breaker::Refusal;
 use crate::core::breaker::state::StateKind;
 use crate::core::calls::spans::{SPANS, Span, span};
 use crate::core::cluster::ClusterView;
-use crate::core::digest::{FailureDigest, Flags, Liveness, PeerReport, Phase, Stay};
+use crate::core::digest::{FailureDigest, Flags, Liveness, Participation, PeerReport, Phase};
 use crate::core::judgement::{Judgement, Scope};
 use crate::core::members::MemberView;
 use crate::core::name::{HostId, ServiceName};
 use crate::core::reason::Reason;
 use crate::core::recovery::probes::Probes;
-use crate::core::services::{OpeningView, Rejected};
+use crate::core::services::{ClusterTripView, Rejected};
 use crate::driver::convert::evidence::{PEERS_BYTES_MAX, cluster, peers};
 use crate::encoding::encoded_len;
 
@@ -28,7 +28,7 @@ const JUDGED: Judgement = Judgement {
     failed: 2,
     failed_needed: 3,
     failing_hosts: 4,
-    standing_hosts: 5,
+    tripped_hosts: 5,
     hosts_needed: 6,
     callers: 7,
     first_hand_good: true,
@@ -48,15 +48,20 @@ const SHOWN: JudgementStatus = JudgementStatus {
     first_hand_good: true,
 };
 
-fn stay(phase: Phase) -> Stay {
-    Stay { number: 9, phase, age: SECOND, probes: Probes::default() }
+fn participation(phase: Phase) -> Participation {
+    Participation { number: 9, phase, age: SECOND, probes: Probes::default() }
 }
 
-fn opening(phase: Phase, on_hearsay: bool) -> OpeningView {
-    OpeningView { stay: stay(phase), on_hearsay, entered_by: JUDGED, ends_in: Some(Duration::from_nanos(1)) }
+fn cluster_trip(phase: Phase, on_peer_reports: bool) -> ClusterTripView {
+    ClusterTripView {
+        participation: participation(phase),
+        on_peer_reports,
+        entered_by: JUDGED,
+        ends_in: Some(Duration::from_nanos(1)),
+    }
 }
 
-fn refused_in(state: StateKind) -> Rejected {
+fn rejected_in(state: StateKind) -> Rejected {
     let refusal = Refusal { state, reason: Reason::ProbeFailed, retry_after: None };
     Rejected { service: ServiceName::parse(S).unwrap(), refusal }
 }
@@ -86,15 +91,15 @@ fn nobody() -> MemberList {
 #[test]
 fn a_refusal_says_whose_evidence_it_is_on_and_shows_what_was_judged() {
     use Evidence::{Cluster, Hearsay, Operator, Own};
-    let of = |state, opening: Option<OpeningView>| {
-        let rejection = convert::answers::rejection_in(&refused_in(state), String::new(), opening.as_ref());
+    let of = |state, cluster_trip: Option<ClusterTripView>| {
+        let rejection = convert::answers::rejection_in(&rejected_in(state), String::new(), cluster_trip.as_ref());
         (rejection.evidence, rejection.number, rejection.judged)
     };
     for state in [StateKind::Open, StateKind::HalfOpen] {
         assert_eq!(of(state, None), (Own, None, None));
         for phase in [Phase::Open, Phase::HalfOpen] {
-            assert_eq!(of(state, Some(opening(phase, false))), (Cluster, Some(9), Some(SHOWN)));
-            assert_eq!(of(state, Some(opening(phase, true))), (Hearsay, Some(9), Some(SHOWN)));
+            assert_eq!(of(state, Some(cluster_trip(phase, false))), (Cluster, Some(9), Some(SHOWN)));
+            assert_eq!(of(state, Some(cluster_trip(phase, true))), (Hearsay, Some(9), Some(SHOWN)));
         }
     }
     assert_eq!(of(StateKind::ForcedOpen, None), (Operator, None, None));
@@ -103,19 +108,20 @@ fn a_refusal_says_whose_evidence_it_is_on_and_shows_what_was_judged() {
 #[test]
 fn the_cluster_s_view_shows_the_stay_what_it_rests_on_and_what_would_be_judged() {
     let now = Judgement { trips: false, scope: Scope::Zone, ..JUDGED };
-    let view = ClusterView { judgement: now, opening: Some(opening(Phase::HalfOpen, true)), peers: Vec::new() };
+    let view =
+        ClusterView { judgement: now, cluster_trip: Some(cluster_trip(Phase::HalfOpen, true)), peers: Vec::new() };
     let status = cluster(&view);
     assert_eq!(status.judged, JudgementStatus { trips: false, scope: WireScope::Zone, ..SHOWN });
-    let opening = status.opening.unwrap();
-    assert_eq!((opening.number, opening.phase, opening.since_ms), (9, WirePhase::HalfOpen, 1_000));
-    assert_eq!((opening.ends_in_ms, opening.evidence), (Some(1), Evidence::Hearsay), "a wait is rounded up");
-    assert_eq!(opening.entered_by, SHOWN);
-    assert_eq!(cluster(&ClusterView { opening: None, ..view }).opening, None);
+    let cluster_trip = status.opening.unwrap();
+    assert_eq!((cluster_trip.number, cluster_trip.phase, cluster_trip.since_ms), (9, WirePhase::HalfOpen, 1_000));
+    assert_eq!((cluster_trip.ends_in_ms, cluster_trip.evidence), (Some(1), Evidence::Hearsay), "a wait is rounded up");
+    assert_eq!(cluster_trip.entered_by, SHOWN);
+    assert_eq!(cluster(&ClusterView { cluster_trip: None, ..view }).opening, None);
 }
 
 #[test]
 fn a_peer_s_digest_is_shown_whole_with_its_zone_and_all_ages_grown() {
-    let flags = Flags { standing: true, isolated: true, wanted: true, ..Flags::default() };
+    let flags = Flags { tripped: true, isolated: true, wanted: true, ..Flags::default() };
     let mut said = peer_report("b", SECOND);
     said.digest = FailureDigest {
         age: SECOND * 2,
@@ -123,7 +129,7 @@ fn a_peer_s_digest_is_shown_whole_with_its_zone_and_all_ages_grown() {
         failed: 4,
         flags,
         spans: std::array::from_fn(|i| Span { calls: 10 + i as u32, failed: i as u32 }),
-        stay: Some(stay(Phase::Open)),
+        participation: Some(participation(Phase::Open)),
         ..said.digest
     };
     let mut known = nobody();

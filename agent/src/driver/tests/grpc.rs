@@ -26,10 +26,11 @@ fn standard_services_are_counted_and_trip_only_by_written_thresholds() {
         ("circuit_breaker: {failure_threshold: 10}", health, State::Open),
     ];
     for (config, name, state) in cases {
-        let mut stand = Stand::with(config);
-        let mut client = stand.connect(None);
-        stand.ask(&mut client, Request::ReportBatch { entries: vec![entry(name, CallReport::failure("grpc_14"), 50)] });
-        let status = stand.service(&mut client, name);
+        let mut fixture = Fixture::with(config);
+        let mut client = fixture.connect(None);
+        fixture
+            .ask(&mut client, Request::ReportBatch { entries: vec![entry(name, CallReport::failure("grpc_14"), 50)] });
+        let status = fixture.service(&mut client, name);
         assert_eq!(status.state, state, "{name} under {config}");
         assert!(state == State::Open || status.window.failed == 50, "{name} under {config}");
     }

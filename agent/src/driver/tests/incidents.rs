@@ -19,16 +19,16 @@ use crate::views::Views;
 const STEP: Duration = Duration::from_millis(100);
 
 /// Attempts ten calls a second, spread over `services`. Returns how many failed, and how many were rejected.
-fn call(stand: &mut Stand, services: &[&str], seconds: usize, outcome: impl Fn(usize) -> CallReport) -> (u64, u64) {
-    let (mut client, mut failed, mut rejected) = (stand.connect(Some(USER)), 0, 0);
+fn call(fixture: &mut Fixture, services: &[&str], seconds: usize, outcome: impl Fn(usize) -> CallReport) -> (u64, u64) {
+    let (mut client, mut failed, mut rejected) = (fixture.connect(Some(USER)), 0, 0);
     for number in 0..seconds * 10 {
-        if let Response::Granted(permit) = stand.acquire(&mut client, services[number % services.len()]) {
+        if let Response::Granted(permit) = fixture.acquire(&mut client, services[number % services.len()]) {
             failed += u64::from(outcome(number).outcome != Outcome::Success);
-            stand.report(&mut client, permit.id.unwrap(), outcome(number));
+            fixture.report(&mut client, permit.id.unwrap(), outcome(number));
         } else {
             rejected += 1;
         }
-        stand.pass(STEP);
+        fixture.pass(STEP);
     }
     (failed, rejected)
 }
@@ -41,8 +41,8 @@ fn failing(of_seven: usize) -> impl Fn(usize) -> CallReport {
 }
 
 /// The only incident, and the code of its origin.
-fn only_incident(stand: &Stand) -> (IncidentReport, String) {
-    let mut all = merge_hosts(std::iter::once(stand.driver.recorder.incidents(stand.now, IncidentsOf::All)), &[]);
+fn only_incident(fixture: &Fixture) -> (IncidentReport, String) {
+    let mut all = merge_hosts(std::iter::once(fixture.driver.recorder.incidents(fixture.now, IncidentsOf::All)), &[]);
     assert_eq!(all.len(), 1, "{all:#?}");
     let (report, mut notes) = all.remove(0);
     (report, notes.remove(0).origin.unwrap().code)
@@ -58,19 +58,19 @@ fn an_incident_covers_all_failures_with_or_without_a_trip() {
         ("{enforce: 0%}", 5, false),
         ("{degraded_mode: on, failure_threshold: 9}", 5, true),
     ] {
-        let mut stand = Stand::with(&format!("circuit_breaker: {policy}"));
-        call(&mut stand, &[S], 30, failing(0));
-        let (failed, rejected) = call(&mut stand, &[S], 120, failing(of_seven));
-        assert_eq!(stand.reported().trouble.unwrap().since.ago_ms, 120_000, "{policy}, {of_seven}");
-        let (_, rejected_later) = call(&mut stand, &[S], 100, failing(0));
-        let (IncidentReport { incident, cost, .. }, _) = only_incident(&stand);
+        let mut fixture = Fixture::with(&format!("circuit_breaker: {policy}"));
+        call(&mut fixture, &[S], 30, failing(0));
+        let (failed, rejected) = call(&mut fixture, &[S], 120, failing(of_seven));
+        assert_eq!(fixture.reported().trouble.unwrap().since.ago_ms, 120_000, "{policy}, {of_seven}");
+        let (_, rejected_later) = call(&mut fixture, &[S], 100, failing(0));
+        let (IncidentReport { incident, cost, .. }, _) = only_incident(&fixture);
         assert_eq!((cost.failed, cost.refused), (failed, rejected + rejected_later), "{policy}, {of_seven}");
         assert_eq!((incident.ago_ms, incident.noticed_ms.is_some()), (220_000, has_trip), "{policy}, {of_seven}");
         assert!(
             (119_000..=121_000 + 300 * rejected_later).contains(&incident.lasted_ms.unwrap()),
             "{policy}: {rejected} and {rejected_later} rejected, {incident:?}"
         );
-        assert_eq!(stand.reported().trouble, None);
+        assert_eq!(fixture.reported().trouble, None);
     }
 }
 
@@ -78,30 +78,30 @@ fn an_incident_covers_all_failures_with_or_without_a_trip() {
 fn the_successes_of_peers_separate_the_outages_of_a_quiet_host() {
     for (reported, successes_of_peer, expected) in [(S, 0, 1), (S, 100, 2), ("payments/a", 100, 2)] {
         let policy = "circuit_breaker: {recovery_timeout: 1s, ramp: off, backoff: {jitter: none}}";
-        let mut stand = Stand::start(policy, GossipHealth::Running);
+        let mut fixture = Fixture::start(policy, GossipHealth::Running);
         // After a partial outage, this host's few successes prove nothing.
-        call(&mut stand, &[S], 2, failing(5));
-        call(&mut stand, &["payments/a"], 2, failing(0));
-        stand.pass(25 * SECOND);
+        call(&mut fixture, &[S], 2, failing(5));
+        call(&mut fixture, &["payments/a"], 2, failing(0));
+        fixture.pass(25 * SECOND);
         let mut digest = FailureDigest::of(ServiceName::parse(reported).unwrap(), StateKind::Closed);
         digest.spans[5..].fill(Span { calls: successes_of_peer, failed: 0 });
         let peer_report = Box::new(PeerReport { host: HostId::new("b"), incarnation: 1, age: Duration::ZERO, digest });
-        stand.receive(GossipNews::Report { peer_report, way: Channel::State });
-        call(&mut stand, &[S], 1, failing(7));
-        assert_eq!(stand.driver.recorder.incidents(stand.now, IncidentsOf::All).len(), expected);
+        fixture.receive(GossipNews::Report { peer_report, way: Channel::State });
+        call(&mut fixture, &[S], 1, failing(7));
+        assert_eq!(fixture.driver.recorder.incidents(fixture.now, IncidentsOf::All).len(), expected);
     }
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_full_list_of_incidents_has_every_hosts_part() {
     let names: Vec<String> = (0..150).map(|number| format!("service-{number}")).collect();
-    let mut stands = [Stand::new(), Stand::new()];
+    let mut stands = [Fixture::new(), Fixture::new()];
     // Each host's latest incidents are the other's earliest.
-    for (host, stand) in stands.iter_mut().enumerate() {
-        let mut client = stand.connect(Some(USER));
+    for (host, fixture) in stands.iter_mut().enumerate() {
+        let mut client = fixture.connect(Some(USER));
         for number in 0..names.len() {
-            stand.trip(&mut client, &names[if host == 0 { number } else { names.len() - 1 - number }]);
-            stand.pass(Duration::from_millis(1));
+            fixture.trip(&mut client, &names[if host == 0 { number } else { names.len() - 1 - number }]);
+            fixture.pass(Duration::from_millis(1));
         }
     }
     let (mailbox, mut mails) = mpsc::channel(1);
@@ -110,8 +110,8 @@ async fn a_full_list_of_incidents_has_every_hosts_part() {
             match mail {
                 ViewMail::Roster { answer } => drop(answer.send(roster_of_two())),
                 ViewMail::Page { peer, question, answer } => {
-                    let stand = &mut stands[usize::from(peer.is_some())];
-                    answer.send(stand.report_page(question.scope, question.cursor)).unwrap();
+                    let fixture = &mut stands[usize::from(peer.is_some())];
+                    answer.send(fixture.report_page(question.scope, question.cursor)).unwrap();
                 }
                 _ => panic!("a history needs only the roster and pages"),
             }
@@ -140,11 +140,11 @@ fn roster_of_two() -> Roster {
 
 #[test]
 fn a_slowdown_is_an_incident() {
-    let mut stand = Stand::with("circuit_breaker: {adaptive_concurrency: false}");
-    call(&mut stand, &[S], 30, failing(0));
-    call(&mut stand, &[S], 60, |_| CallReport::success().took(STEP * 4));
-    call(&mut stand, &[S], 60, failing(0));
-    let (IncidentReport { incident, .. }, code) = only_incident(&stand);
+    let mut fixture = Fixture::with("circuit_breaker: {adaptive_concurrency: false}");
+    call(&mut fixture, &[S], 30, failing(0));
+    call(&mut fixture, &[S], 60, |_| CallReport::success().took(STEP * 4));
+    call(&mut fixture, &[S], 60, failing(0));
+    let (IncidentReport { incident, .. }, code) = only_incident(&fixture);
     assert_eq!(code, "slow");
     assert!(
         incident.ago_ms.abs_diff(120_000) <= 2_000 && incident.lasted_ms.unwrap().abs_diff(60_000) <= 3_000,
@@ -154,21 +154,21 @@ fn a_slowdown_is_an_incident() {
 
 #[test]
 fn a_hang_is_an_incident_and_its_late_timeouts_start_no_other() {
-    let mut stand = Stand::new();
-    call(&mut stand, &[S], 30, failing(0));
-    let (mut client, mut stuck) = (stand.connect(Some(USER)), Vec::new());
+    let mut fixture = Fixture::new();
+    call(&mut fixture, &[S], 30, failing(0));
+    let (mut client, mut stuck) = (fixture.connect(Some(USER)), Vec::new());
     for _ in 0..50 {
-        if let Response::Granted(permit) = stand.acquire(&mut client, S) {
+        if let Response::Granted(permit) = fixture.acquire(&mut client, S) {
             stuck.extend(permit.id);
         }
-        stand.pass(STEP);
+        fixture.pass(STEP);
     }
-    let (_, rejected_later) = call(&mut stand, &[S], 24, failing(0));
+    let (_, rejected_later) = call(&mut fixture, &[S], 24, failing(0));
     for permit in &stuck {
-        stand.report(&mut client, *permit, CallReport::of(Outcome::Timeout).took(27 * SECOND));
+        fixture.report(&mut client, *permit, CallReport::of(Outcome::Timeout).took(27 * SECOND));
     }
-    call(&mut stand, &[S], 2, failing(0));
-    let (IncidentReport { incident, cost, .. }, code) = only_incident(&stand);
+    call(&mut fixture, &[S], 2, failing(0));
+    let (IncidentReport { incident, cost, .. }, code) = only_incident(&fixture);
     assert_eq!(
         (code.as_str(), cost.failed, cost.failed + cost.refused),
         ("hanging", stuck.len() as u64, 50 + rejected_later)
@@ -178,34 +178,34 @@ fn a_hang_is_an_incident_and_its_late_timeouts_start_no_other() {
 
 #[test]
 fn a_slowdown_ends_with_its_last_call_if_calls_stop() {
-    let mut stand = Stand::with("circuit_breaker: {adaptive_concurrency: false}");
-    call(&mut stand, &[S], 30, failing(0));
-    call(&mut stand, &[S], 10, |_| CallReport::success().took(STEP * 4));
-    (0..90).for_each(|_| stand.pass(SECOND));
-    let (IncidentReport { incident, .. }, _) = only_incident(&stand);
+    let mut fixture = Fixture::with("circuit_breaker: {adaptive_concurrency: false}");
+    call(&mut fixture, &[S], 30, failing(0));
+    call(&mut fixture, &[S], 10, |_| CallReport::success().took(STEP * 4));
+    (0..90).for_each(|_| fixture.pass(SECOND));
+    let (IncidentReport { incident, .. }, _) = only_incident(&fixture);
     assert!(incident.lasted_ms.unwrap().abs_diff(10_000) <= 2_000, "{incident:?}");
 }
 
 #[test]
 fn the_timeouts_of_a_past_hang_open_nothing_after_calls_have_stopped() {
     for (answered_seconds, expected) in [(12, StateKind::Closed), (0, StateKind::Open)] {
-        let mut stand = Stand::new();
-        call(&mut stand, &[S], 30, failing(0));
-        let mut client = stand.connect(Some(USER));
-        let mut stuck: Vec<u64> = (0..20).map(|_| stand.granted(&mut client, S)).collect();
+        let mut fixture = Fixture::new();
+        call(&mut fixture, &[S], 30, failing(0));
+        let mut client = fixture.connect(Some(USER));
+        let mut stuck: Vec<u64> = (0..20).map(|_| fixture.granted(&mut client, S)).collect();
         for _ in 0..30 {
-            if let Response::Granted(permit) = stand.acquire(&mut client, S) {
+            if let Response::Granted(permit) = fixture.acquire(&mut client, S) {
                 stuck.extend(permit.id);
             }
-            stand.pass(STEP);
+            fixture.pass(STEP);
         }
-        call(&mut stand, &[S], answered_seconds, failing(0));
-        (answered_seconds..25).for_each(|_| stand.pass(SECOND));
-        stuck.iter().for_each(|permit| _ = stand.report(&mut client, *permit, CallReport::of(Outcome::Timeout)));
-        stand.pass(2 * SECOND);
-        assert_eq!(stand.driver.engine.services().view(S).unwrap().state(), expected);
-        assert_eq!(stand.reported().trouble.is_some(), expected == StateKind::Open);
-        assert_eq!(only_incident(&stand).0.cost.failed, stuck.len() as u64);
+        call(&mut fixture, &[S], answered_seconds, failing(0));
+        (answered_seconds..25).for_each(|_| fixture.pass(SECOND));
+        stuck.iter().for_each(|permit| _ = fixture.report(&mut client, *permit, CallReport::of(Outcome::Timeout)));
+        fixture.pass(2 * SECOND);
+        assert_eq!(fixture.driver.engine.services().view(S).unwrap().state(), expected);
+        assert_eq!(fixture.reported().trouble.is_some(), expected == StateKind::Open);
+        assert_eq!(only_incident(&fixture).0.cost.failed, stuck.len() as u64);
     }
 }
 
@@ -219,23 +219,23 @@ fn the_timeouts_of_a_brief_hang_open_nothing_if_it_is_known_to_be_over() {
         (Some(10), Some(20), StateKind::Open),
         (Some(25), Some(20), StateKind::Open),
     ] {
-        let mut stand = Stand::new();
-        call(&mut stand, &[S], 30, failing(0));
-        let mut client = stand.connect(Some(USER));
-        let stuck: Vec<u64> = (0..30).map(|_| stand.granted(&mut client, S)).collect();
-        stand.pass(STEP);
+        let mut fixture = Fixture::new();
+        call(&mut fixture, &[S], 30, failing(0));
+        let mut client = fixture.connect(Some(USER));
+        let stuck: Vec<u64> = (0..30).map(|_| fixture.granted(&mut client, S)).collect();
+        fixture.pass(STEP);
         for second in 0..30 {
             if second == 0 || answered_at == Some(second) {
-                let permit = stand.granted(&mut client, S);
-                stand.report(&mut client, permit, failing(0)(0));
+                let permit = fixture.granted(&mut client, S);
+                fixture.report(&mut client, permit, failing(0)(0));
             } else if hangs_at == Some(second) {
-                stand.granted(&mut client, S);
+                fixture.granted(&mut client, S);
             }
-            (0..10).for_each(|_| stand.pass(STEP));
-            assert_eq!(stand.driver.engine.services().view(S).unwrap().backlog_reason(), None);
+            (0..10).for_each(|_| fixture.pass(STEP));
+            assert_eq!(fixture.driver.engine.services().view(S).unwrap().backlog_reason(), None);
         }
-        stuck.iter().for_each(|permit| _ = stand.report(&mut client, *permit, CallReport::of(Outcome::Timeout)));
-        let state = stand.driver.engine.services().view(S).unwrap().state();
+        stuck.iter().for_each(|permit| _ = fixture.report(&mut client, *permit, CallReport::of(Outcome::Timeout)));
+        let state = fixture.driver.engine.services().view(S).unwrap().state();
         assert_eq!(state, expected, "answered at {answered_at:?}, hangs at {hangs_at:?}");
     }
 }
@@ -245,34 +245,34 @@ fn failures_belong_to_one_instance_or_to_their_service() {
     let names: Vec<String> = (0..50).map(|number| format!("{S}/{number}")).collect();
     let names: Vec<&str> = names.iter().map(String::as_str).collect();
     for (instances, of_seven, expected) in [(7, 1, names[0]), (50, 2, S)] {
-        let mut stand = Stand::new();
-        call(&mut stand, &names[..instances], 60, failing(0));
-        let (failed, _) = call(&mut stand, &names[..instances], 60, failing(of_seven));
-        let (IncidentReport { incident, cost, .. }, _) = only_incident(&stand);
+        let mut fixture = Fixture::new();
+        call(&mut fixture, &names[..instances], 60, failing(0));
+        let (failed, _) = call(&mut fixture, &names[..instances], 60, failing(of_seven));
+        let (IncidentReport { incident, cost, .. }, _) = only_incident(&fixture);
         assert_eq!((incident.service.as_str(), cost.failed), (expected, failed));
     }
 }
 
 #[test]
 fn a_service_that_trips_after_its_instance_keeps_the_first_failure_as_its_start() {
-    let mut stand = Stand::new();
-    call(&mut stand, &["payments/a"], 30, failing(0));
-    let (of_instance, _) = call(&mut stand, &["payments/a"], 5, failing(7));
-    let (direct, _) = call(&mut stand, &[S], 5, failing(7));
-    let own = stand.driver.recorder.incidents(stand.now, IncidentsOf::Service(&ServiceName::parse(S).unwrap()));
+    let mut fixture = Fixture::new();
+    call(&mut fixture, &["payments/a"], 30, failing(0));
+    let (of_instance, _) = call(&mut fixture, &["payments/a"], 5, failing(7));
+    let (direct, _) = call(&mut fixture, &[S], 5, failing(7));
+    let own = fixture.driver.recorder.incidents(fixture.now, IncidentsOf::Service(&ServiceName::parse(S).unwrap()));
     let (report, _) = merge_hosts(std::iter::once(own), &[]).remove(0);
     assert_eq!((report.incident.ago_ms, report.cost.failed), (10_000, of_instance + direct));
 }
 
 #[test]
 fn an_incident_without_a_trip_continues_after_a_restart() {
-    let mut stand = Stand::new();
-    call(&mut stand, &[S], 30, failing(0));
-    let (before, _) = call(&mut stand, &[S], 30, failing(1));
-    let saved = stand.saved();
-    let mut stand = Stand::new();
-    stand.driver = stand.driver.restored(saved, SECOND);
-    let (after, _) = call(&mut stand, &[S], 30, failing(1));
-    let (IncidentReport { incident, cost, .. }, _) = only_incident(&stand);
+    let mut fixture = Fixture::new();
+    call(&mut fixture, &[S], 30, failing(0));
+    let (before, _) = call(&mut fixture, &[S], 30, failing(1));
+    let saved = fixture.saved();
+    let mut fixture = Fixture::new();
+    fixture.driver = fixture.driver.restored(saved, SECOND);
+    let (after, _) = call(&mut fixture, &[S], 30, failing(1));
+    let (IncidentReport { incident, cost, .. }, _) = only_incident(&fixture);
     assert_eq!((incident.ago_ms, incident.lasted_ms, cost.failed), (61_000, None, before + after));
 }

@@ -11,7 +11,7 @@ use crate::seal::keyring::{Keyring, Ring};
 
 /// A host and its peer `b`. Both seal with the first key, and an operator has installed the second.
 struct Pair {
-    stand: Stand,
+    fixture: Fixture,
     peer: Ring,
     second: Keyring,
 }
@@ -24,9 +24,9 @@ impl Pair {
     fn new() -> Self {
         let (mut ring, second) = (Ring::of(&keyring(1)), keyring(2));
         ring.install(second.sealing()).unwrap();
-        let mut stand = Stand::start("", GossipHealth::Running);
-        stand.driver = stand.driver.with_keys(Some(ring.clone()));
-        let mut pair = Self { stand, peer: ring, second };
+        let mut fixture = Fixture::start("", GossipHealth::Running);
+        fixture.driver = fixture.driver.with_keys(Some(ring.clone()));
+        let mut pair = Self { fixture, peer: ring, second };
         pair.see_peer(Liveness::Live, false);
         pair
     }
@@ -36,8 +36,8 @@ impl Pair {
         let agent = PeerAgent::Current(AgentInfo { is_unsaved, ..AgentInfo::default() });
         let last_contact = Duration::ZERO;
         let view = MemberView { node, zone: None, address, incarnation: 1, liveness, last_contact, digests: 0, agent };
-        self.stand.receive(GossipNews::Members(vec![view]));
-        self.stand.receive(GossipNews::Keys { host: HostId::new("b"), status: self.peer.status(true) });
+        self.fixture.receive(GossipNews::Members(vec![view]));
+        self.fixture.receive(GossipNews::Keys { host: HostId::new("b"), status: self.peer.status(true) });
     }
 
     fn id(&self) -> String {
@@ -46,7 +46,7 @@ impl Pair {
 
     /// Returns the text of the refusal, if the change is refused.
     fn change(&mut self, change: KeyChange, force: bool) -> Option<String> {
-        match self.stand.question(Some(0), None, Request::ChangeKeys { change, force }) {
+        match self.fixture.question(Some(0), None, Request::ChangeKeys { change, force }) {
             Response::Failed(failure) => Some(failure.text),
             _ => None,
         }
@@ -54,8 +54,8 @@ impl Pair {
 
     /// How many keys open datagrams.
     fn accepted(&mut self) -> usize {
-        self.stand.pass(SECOND);
-        let keys = self.stand.published.borrow().keys.clone().unwrap();
+        self.fixture.pass(SECOND);
+        let keys = self.fixture.published.borrow().keys.clone().unwrap();
         keys.ring.keyring_with(&keys.retiring).keys().count()
     }
 }
@@ -66,7 +66,7 @@ fn a_key_is_not_removed_while_a_member_that_has_it_is_unreachable() {
     let remove = KeyChange::Remove { id: pair.id() };
     pair.see_peer(Liveness::Silent, false);
     assert!(pair.change(remove.clone(), false).unwrap().contains("lock out b (silent)"));
-    pair.stand.receive(GossipNews::Members(Vec::new()));
+    pair.fixture.receive(GossipNews::Members(Vec::new()));
     assert!(pair.change(remove.clone(), false).is_some(), "gossip has forgotten it, but it may return");
     assert_eq!(pair.change(remove, true), None);
     assert_eq!(pair.accepted(), 1);
@@ -92,29 +92,29 @@ fn a_key_that_a_member_cannot_save_is_not_used() {
 #[test]
 fn a_change_is_published_only_after_its_save() {
     let mut pair = Pair::new();
-    pair.stand.driver.engine.outlets.save = Some(Arc::default());
-    let mut root = pair.stand.connect(Some(0));
+    pair.fixture.driver.engine.outlets.save = Some(Arc::default());
+    let mut root = pair.fixture.connect(Some(0));
     let change = KeyChange::Install { keyring: KeyText(keyring(3).to_string()) };
-    pair.stand.send(&mut root, [Request::ChangeKeys { change, force: false }]);
+    pair.fixture.send(&mut root, [Request::ChangeKeys { change, force: false }]);
     assert_eq!(pair.accepted(), 2);
-    let page = pair.stand.driver.saved(pair.stand.now, &SavePart::Commands);
+    let page = pair.fixture.driver.saved(pair.fixture.now, &SavePart::Commands);
     assert_eq!(page.keys.unwrap().keyring().keys().count(), 3);
-    pair.stand.driver.apply(pair.stand.now, Mail::Saved { revision: page.revision, result: Ok(()) });
+    pair.fixture.driver.apply(pair.fixture.now, Mail::Saved { revision: page.revision, result: Ok(()) });
     assert_eq!(pair.accepted(), 3);
 }
 
 #[test]
 fn a_killed_host_raises_a_notice_and_blocks_a_removal_until_it_is_replaced() {
     let mut pair = Pair::new();
-    let successor = MemberView { node: HostId::new("c"), ..pair.stand.driver.engine.members.peers()[0].clone() };
+    let successor = MemberView { node: HostId::new("c"), ..pair.fixture.driver.engine.members.peers()[0].clone() };
     let remove = KeyChange::Remove { id: pair.id() };
     for (members, is_missing) in [(vec![], true), (vec![successor], false)] {
         for _ in 0..4 {
-            pair.stand.receive(GossipNews::Members(members.clone()));
-            pair.stand.pass(SECOND * 60);
+            pair.fixture.receive(GossipNews::Members(members.clone()));
+            pair.fixture.pass(SECOND * 60);
         }
-        pair.stand.receive(GossipNews::Keys { host: HostId::new("c"), status: pair.peer.status(true) });
-        let notices = pair.stand.driver.engine.notices.list();
+        pair.fixture.receive(GossipNews::Keys { host: HostId::new("c"), status: pair.peer.status(true) });
+        let notices = pair.fixture.driver.engine.notices.list();
         assert_eq!(notices.iter().any(|notice| notice.code == "hosts_missing"), is_missing);
         assert_eq!(pair.change(remove.clone(), false).is_some(), is_missing);
     }
@@ -124,8 +124,8 @@ fn a_killed_host_raises_a_notice_and_blocks_a_removal_until_it_is_replaced() {
 fn a_new_agent_changes_no_key_while_a_peer_awaits_hosts_that_it_never_saw() {
     let mut pair = Pair::new();
     let agent = PeerAgent::Current(AgentInfo { awaits_hosts: true, ..AgentInfo::default() });
-    let peer = MemberView { agent, ..pair.stand.driver.engine.members.peers()[0].clone() };
-    pair.stand.receive(GossipNews::Members(vec![peer]));
+    let peer = MemberView { agent, ..pair.fixture.driver.engine.members.peers()[0].clone() };
+    pair.fixture.receive(GossipNews::Members(vec![peer]));
     assert!(pair.change(KeyChange::Use { id: pair.id() }, false).unwrap().contains("run the command on b"));
     pair.see_peer(Liveness::Live, false);
     assert_eq!(pair.change(KeyChange::Use { id: pair.id() }, false), None);

@@ -7,8 +7,8 @@ use crate::core::breaker::state::StateKind;
 use crate::core::outage::{CAUSES, OutageStats, STATES};
 use crate::history::metrics::MeasuresPage;
 
-fn outage_stats(stand: &Stand, service: &str) -> OutageStats {
-    let page = stand.driver.queries().measures(stand.now, None);
+fn outage_stats(fixture: &Fixture, service: &str) -> OutageStats {
+    let page = fixture.driver.queries().measures(fixture.now, None);
     page.services.iter().find(|measures| measures.service.as_str() == service).expect("it is tracked").outage_stats
 }
 
@@ -18,21 +18,21 @@ fn entered(outage_stats: &OutageStats, state: StateKind) -> u64 {
 
 #[test]
 fn refused_calls_count_as_spared_until_the_service_comes_back() {
-    let mut stand = Stand::with("circuit_breaker: {ramp: off, recovery_timeout: 10s, backoff: {jitter: none}}");
-    let mut client = stand.connect(Some(USER));
-    stand.trip(&mut client, S);
+    let mut fixture = Fixture::with("circuit_breaker: {ramp: off, recovery_timeout: 10s, backoff: {jitter: none}}");
+    let mut client = fixture.connect(Some(USER));
+    fixture.trip(&mut client, S);
     for _ in 0..3 {
-        assert!(matches!(stand.acquire(&mut client, S), Response::Rejected(_)));
+        assert!(matches!(fixture.acquire(&mut client, S), Response::Rejected(_)));
     }
     let used = vec![Used { service: S.into(), granted: 0, rejected: 4, under_way: 0 }];
-    stand.ask(&mut client, Request::TellUsed { services: used });
-    stand.pass(10 * SECOND);
+    fixture.ask(&mut client, Request::TellUsed { services: used });
+    fixture.pass(10 * SECOND);
     for _ in 0..3 {
-        let permit = stand.granted(&mut client, S);
-        stand.report(&mut client, permit, CallReport::success());
+        let permit = fixture.granted(&mut client, S);
+        fixture.report(&mut client, permit, CallReport::success());
     }
-    let seen = outage_stats(&stand, S);
-    assert_eq!(seen.refused[0], 7, "{} evidence", CAUSES[0]);
+    let seen = outage_stats(&fixture, S);
+    assert_eq!(seen.rejected[0], 7, "{} evidence", CAUSES[0]);
     assert_eq!(seen.prevented_ppm, 3_500_000, "all calls had failed, and nobody knows when it came back");
     assert_eq!((seen.recovered, seen.recovering), (1, 10 * SECOND));
     assert_eq!((entered(&seen, StateKind::Open), entered(&seen, StateKind::Closed)), (1, 1));
@@ -40,27 +40,27 @@ fn refused_calls_count_as_spared_until_the_service_comes_back() {
 
 #[test]
 fn an_operators_word_spares_nothing_and_is_no_recovery() {
-    let mut stand = Stand::new();
-    let mut root = stand.connect(Some(0));
-    stand.trip(&mut root, S);
-    stand.ask(&mut root, operate(S, WireAction::ForceOpen));
-    assert!(matches!(stand.acquire(&mut root, S), Response::Rejected(_)));
-    stand.ask(&mut root, operate(S, WireAction::ForceClose));
-    let seen = outage_stats(&stand, S);
-    assert_eq!((seen.refused[3], seen.prevented_ppm, seen.recovered), (1, 0, 0));
+    let mut fixture = Fixture::new();
+    let mut root = fixture.connect(Some(0));
+    fixture.trip(&mut root, S);
+    fixture.ask(&mut root, operate(S, WireAction::ForceOpen));
+    assert!(matches!(fixture.acquire(&mut root, S), Response::Rejected(_)));
+    fixture.ask(&mut root, operate(S, WireAction::ForceClose));
+    let seen = outage_stats(&fixture, S);
+    assert_eq!((seen.rejected[3], seen.prevented_ppm, seen.recovered), (1, 0, 0));
 }
 
 #[test]
 fn the_pages_have_every_service_once() {
-    let mut stand = Stand::new();
-    let mut client = stand.connect(Some(USER));
+    let mut fixture = Fixture::new();
+    let mut client = fixture.connect(Some(USER));
     for hundred in 0..10 {
         let entries = (0..100).map(|n| entry(&format!("s{}", hundred * 100 + n), CallReport::success(), 2)).collect();
-        stand.ask(&mut client, Request::ReportBatch { entries });
+        fixture.ask(&mut client, Request::ReportBatch { entries });
     }
     let (mut seen, mut after) = (Vec::new(), None);
     loop {
-        let MeasuresPage { services, next } = stand.driver.queries().measures(stand.now, after.as_ref());
+        let MeasuresPage { services, next } = fixture.driver.queries().measures(fixture.now, after.as_ref());
         seen.extend(services.into_iter().map(|measures| (measures.service, measures.totals.ended.succeeded)));
         after = next;
         if after.is_none() {
@@ -73,32 +73,32 @@ fn the_pages_have_every_service_once() {
 
 #[test]
 fn what_an_opening_spares_goes_on_after_a_restart() {
-    let mut stand = Stand::with("circuit_breaker: {backoff: {jitter: none}}");
-    let mut client = stand.connect(Some(USER));
-    stand.trip(&mut client, S);
-    let saved = stand.saved();
-    let mut stand = Stand::with("circuit_breaker: {backoff: {jitter: none}}");
-    stand.driver = stand.driver.restored(saved, SECOND);
-    let mut client = stand.connect(Some(USER));
-    let refuse = |stand: &mut Stand, client: &mut Client| {
-        (0..4).for_each(|_| assert!(matches!(stand.acquire(client, S), Response::Rejected(_))));
-        outage_stats(stand, S).prevented_ppm
+    let mut fixture = Fixture::with("circuit_breaker: {backoff: {jitter: none}}");
+    let mut client = fixture.connect(Some(USER));
+    fixture.trip(&mut client, S);
+    let saved = fixture.saved();
+    let mut fixture = Fixture::with("circuit_breaker: {backoff: {jitter: none}}");
+    fixture.driver = fixture.driver.restored(saved, SECOND);
+    let mut client = fixture.connect(Some(USER));
+    let refuse = |fixture: &mut Fixture, client: &mut Client| {
+        (0..4).for_each(|_| assert!(matches!(fixture.acquire(client, S), Response::Rejected(_))));
+        outage_stats(fixture, S).prevented_ppm
     };
-    assert_eq!(refuse(&mut stand, &mut client), 2_000_000, "as long as nothing else is known, all would fail");
-    stand.pass(60 * SECOND);
-    let permit = stand.granted(&mut client, S);
-    stand.report(&mut client, permit, CallReport::failure("http_503"));
-    assert_eq!(refuse(&mut stand, &mut client), 6_000_000, "the probe has failed: those before it were spared");
+    assert_eq!(refuse(&mut fixture, &mut client), 2_000_000, "as long as nothing else is known, all would fail");
+    fixture.pass(60 * SECOND);
+    let permit = fixture.granted(&mut client, S);
+    fixture.report(&mut client, permit, CallReport::failure("http_503"));
+    assert_eq!(refuse(&mut fixture, &mut client), 6_000_000, "the probe has failed: those before it were spared");
 }
 
 #[test]
 fn the_figures_of_all_have_the_last_calls_of_a_service_that_was_opened() {
-    let mut stand = Stand::new();
-    let mut client = stand.connect(Some(USER));
-    stand.trip(&mut client, S);
+    let mut fixture = Fixture::new();
+    let mut client = fixture.connect(Some(USER));
+    fixture.trip(&mut client, S);
     let mut calls = |service: Option<&str>| {
         let request = Request::Past { service: service.map(str::to_owned), cluster: false };
-        let Response::Past(page) = stand.ask(&mut client, request) else { panic!("no figures") };
+        let Response::Past(page) = fixture.ask(&mut client, request) else { panic!("no figures") };
         page.stretches.iter().map(|stretch| stretch.figures.calls).collect::<Vec<_>>()
     };
     assert_eq!(calls(None), [10; 4]);
@@ -110,24 +110,24 @@ fn the_figures_of_all_have_the_last_calls_of_a_service_that_was_opened() {
 #[ignore = "needs an optimized build"]
 fn accounts_of_evicted_instances_are_dropped_though_no_state_changes() {
     for is_refused in [true, false] {
-        let mut stand = Stand::new();
-        let mut root = stand.connect(Some(0));
+        let mut fixture = Fixture::new();
+        let mut root = fixture.connect(Some(0));
         if is_refused {
-            stand.ask(&mut root, operate(S, WireAction::ForceOpen));
+            fixture.ask(&mut root, operate(S, WireAction::ForceOpen));
         }
         let names: Vec<String> = (0..3 * SERVICES_MAX).map(|instance| format!("{S}/{instance}")).collect();
         for name in &names {
             if is_refused {
-                assert!(matches!(stand.acquire(&mut root, name), Response::Rejected(_)));
+                assert!(matches!(fixture.acquire(&mut root, name), Response::Rejected(_)));
             } else {
-                stand.ask(&mut root, Request::ReportBatch { entries: vec![entry(name, CallReport::success(), 1)] });
+                fixture.ask(&mut root, Request::ReportBatch { entries: vec![entry(name, CallReport::success(), 1)] });
                 let uses =
                     vec![FallbackUse { service: name.clone(), kind: FallbackKind::Cached, tried: 1, answered: 1 }];
-                stand.ask(&mut root, Request::TellFallbacks { uses });
+                fixture.ask(&mut root, Request::TellFallbacks { uses });
             }
         }
         let has_account = |name: &&String| {
-            stand.driver.recorder.ledger().outage_stats_of(&ServiceName::parse(name).unwrap()).is_some()
+            fixture.driver.recorder.ledger().outage_stats_of(&ServiceName::parse(name).unwrap()).is_some()
         };
         let accounts = names.iter().filter(has_account).count();
         assert!((SERVICES_MAX - 1..=2 * SERVICES_MAX).contains(&accounts), "{accounts}, refused: {is_refused}");
@@ -136,13 +136,13 @@ fn accounts_of_evicted_instances_are_dropped_though_no_state_changes() {
 
 #[test]
 fn an_open_breaker_is_reported_as_unused_until_it_is_asked_again() {
-    let mut stand = Stand::with("circuit_breaker: {recovery_timeout: 1m}");
-    let mut client = stand.connect(Some(USER));
-    let is_unused = |stand: &Stand| stand.driver.queries().measures(stand.now, None).services[0].is_unused;
-    stand.trip(&mut client, S);
-    assert!(!is_unused(&stand));
-    stand.pass(10 * SECOND);
-    assert!(is_unused(&stand));
-    assert!(matches!(stand.acquire(&mut client, S), Response::Rejected(_)));
-    assert!(!is_unused(&stand));
+    let mut fixture = Fixture::with("circuit_breaker: {recovery_timeout: 1m}");
+    let mut client = fixture.connect(Some(USER));
+    let is_unused = |fixture: &Fixture| fixture.driver.queries().measures(fixture.now, None).services[0].is_unused;
+    fixture.trip(&mut client, S);
+    assert!(!is_unused(&fixture));
+    fixture.pass(10 * SECOND);
+    assert!(is_unused(&fixture));
+    assert!(matches!(fixture.acquire(&mut client, S), Response::Rejected(_)));
+    assert!(!is_unused(&fixture));
 }

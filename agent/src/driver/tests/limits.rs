@@ -23,30 +23,30 @@ fn a_counted_limit_has_a_notice_for_a_minute() {
         (|all| &all.alerts_lost, "limit_gossip"),
         (|all| &all.gossip_alerts_overflowed, "limit_gossip"),
     ];
-    let mut stand = Stand::new();
+    let mut fixture = Fixture::new();
     for (counter, code) in limits {
-        counter(&stand.driver.engine.counters).one();
-        stand.pass(SECOND);
-        assert_eq!(stand.notices(), [code]);
-        stand.pass(59 * SECOND);
-        assert_eq!(stand.notices(), [code]);
-        stand.pass(SECOND);
-        assert_eq!(stand.notices(), [""; 0]);
+        counter(&fixture.driver.engine.counters).one();
+        fixture.pass(SECOND);
+        assert_eq!(fixture.notices(), [code]);
+        fixture.pass(59 * SECOND);
+        assert_eq!(fixture.notices(), [code]);
+        fixture.pass(SECOND);
+        assert_eq!(fixture.notices(), [""; 0]);
     }
 }
 
 #[test]
 #[ignore = "needs an optimized build"]
 fn a_table_full_of_open_services_says_that_calls_go_untracked() {
-    let mut stand = Stand::with("circuit_breaker: {failure_threshold: 1}");
-    let mut client = stand.connect(Some(USER));
+    let mut fixture = Fixture::with("circuit_breaker: {failure_threshold: 1}");
+    let mut client = fixture.connect(Some(USER));
     let names: Vec<String> = (0..=SERVICES_MAX).map(|number| format!("s{number}")).collect();
     for names in names.chunks(1_000) {
         let entries = names.iter().map(|name| entry(name, CallReport::failure("connect"), 1)).collect();
-        stand.ask(&mut client, Request::ReportBatch { entries });
+        fixture.ask(&mut client, Request::ReportBatch { entries });
     }
-    stand.pass(SECOND);
-    assert_eq!(stand.notices(), ["limit_untracked_calls", "limit_services", "limit_digests"]);
+    fixture.pass(SECOND);
+    assert_eq!(fixture.notices(), ["limit_untracked_calls", "limit_services", "limit_digests"]);
 }
 
 #[test]
@@ -54,21 +54,21 @@ fn health_checks_beyond_the_limit_have_a_notice() {
     for (checks, expected) in [(CHECKS_MAX, 0), (CHECKS_MAX + 1, 1)] {
         let instances: String = (0..checks).map(|number| format!("  db/host{number}: {{}}\n")).collect();
         let pattern = "db/*: {circuit_breaker: {health_check: {tcp: '{instance}:1'}}}";
-        let mut stand = Stand::with(&format!("services:\n  {pattern}\n{instances}"));
-        stand.pass(SECOND);
-        assert_eq!(stand.notices(), vec!["limit_health_checks"; expected]);
+        let mut fixture = Fixture::with(&format!("services:\n  {pattern}\n{instances}"));
+        fixture.pass(SECOND);
+        assert_eq!(fixture.notices(), vec!["limit_health_checks"; expected]);
     }
 }
 
 #[test]
 fn a_ninth_user_of_a_service_has_a_notice() {
-    let mut stand = Stand::new();
+    let mut fixture = Fixture::new();
     for user in 0..9 {
-        assert_eq!(stand.notices(), [""; 0]);
-        let mut client = stand.connect(Some(USER + user));
-        let permit = stand.granted(&mut client, S);
-        stand.report(&mut client, permit, CallReport::success());
-        stand.pass(SECOND);
+        assert_eq!(fixture.notices(), [""; 0]);
+        let mut client = fixture.connect(Some(USER + user));
+        let permit = fixture.granted(&mut client, S);
+        fixture.report(&mut client, permit, CallReport::success());
+        fixture.pass(SECOND);
     }
-    assert_eq!(stand.notices(), ["limit_users"]);
+    assert_eq!(fixture.notices(), ["limit_users"]);
 }

@@ -14,7 +14,7 @@ const DAY_MS: u64 = 86_400_000;
 
 /// Drivers that exchange members and messages in steps of 100 ms, unless one is isolated.
 struct Hosts {
-    stands: Vec<Stand>,
+    stands: Vec<Fixture>,
     isolated: Option<usize>,
 }
 
@@ -36,9 +36,9 @@ impl Hosts {
     }
 
     fn join(&mut self, clock_ms: u64) {
-        let mut stand = Stand::named(&format!("h{}", self.stands.len()), "", GossipHealth::Running);
-        stand.driver.engine.identity.born_ms = clock_ms;
-        self.stands.push(stand);
+        let mut fixture = Fixture::named(&format!("h{}", self.stands.len()), "", GossipHealth::Running);
+        fixture.driver.engine.identity.born_ms = clock_ms;
+        self.stands.push(fixture);
     }
 
     /// Restarts the last host, whose wall clock then says `clock_ms` and that it was down for `away`.
@@ -76,7 +76,7 @@ impl Hosts {
                 self.stands[host].receive(GossipNews::Members(members));
             }
             while (0..self.stands.len()).filter(|host| self.deliver(*host)).count() > 0 {}
-            self.stands.iter_mut().for_each(|stand| stand.pass(SECOND / 10));
+            self.stands.iter_mut().for_each(|fixture| fixture.pass(SECOND / 10));
         }
     }
 
@@ -104,9 +104,9 @@ impl Hosts {
     }
 
     fn states(&mut self) -> Vec<State> {
-        let state = |stand: &mut Stand| {
-            let mut client = stand.connect(None);
-            stand.service(&mut client, S).state
+        let state = |fixture: &mut Fixture| {
+            let mut client = fixture.connect(None);
+            fixture.service(&mut client, S).state
         };
         self.stands.iter_mut().map(state).collect()
     }
@@ -124,7 +124,7 @@ fn the_latest_command_wins_after_a_partition_whatever_one_clock_says() {
             hosts.pass(SECOND);
             assert_eq!(hosts.states(), [State::Disabled; 3], "{wrong_ms} {first}");
             let expected = if wrong_ms == EPOCH_MS { Vec::new() } else { vec!["clock_skew"] };
-            assert!(hosts.stands.iter().all(|stand| stand.notices() == expected), "{wrong_ms}");
+            assert!(hosts.stands.iter().all(|fixture| fixture.notices() == expected), "{wrong_ms}");
         }
     }
 }
@@ -143,8 +143,8 @@ fn a_timed_override_ends_everywhere_at_once_and_never_returns() {
         hosts.pass(SECOND / 10);
         assert_eq!(hosts.states(), [State::Closed; 4]);
     }
-    let checksum = |stand: &Stand| stand.driver.overrides.checksum();
-    assert!(hosts.stands.iter().all(|stand| checksum(stand) == checksum(&hosts.stands[0])));
+    let checksum = |fixture: &Fixture| fixture.driver.overrides.checksum();
+    assert!(hosts.stands.iter().all(|fixture| checksum(fixture) == checksum(&hosts.stands[0])));
 }
 
 #[test]
@@ -208,20 +208,20 @@ fn a_restart_with_a_clock_that_jumped_does_not_end_a_timed_override() {
 
 #[test]
 fn a_command_is_answered_when_it_is_saved_or_with_a_notice() {
-    let mut stand = Stand::new();
-    stand.driver.engine.outlets.save = Some(Arc::default());
-    let mut root = stand.connect(Some(0));
+    let mut fixture = Fixture::new();
+    fixture.driver.engine.outlets.save = Some(Arc::default());
+    let mut root = fixture.connect(Some(0));
     for (result, notices) in [(Ok(()), 0), (Err("agent.state: no space".to_owned()), 1), (Ok(()), 0)] {
-        let earlier = stand.driver.saved(stand.now, &SavePart::Commands).revision;
-        stand.send(&mut root, [operate(S, WireAction::ForceOpen)]);
-        stand.driver.apply(stand.now, Mail::Saved { revision: earlier, result: Ok(()) });
+        let earlier = fixture.driver.saved(fixture.now, &SavePart::Commands).revision;
+        fixture.send(&mut root, [operate(S, WireAction::ForceOpen)]);
+        fixture.driver.apply(fixture.now, Mail::Saved { revision: earlier, result: Ok(()) });
         assert_eq!(root.read(), [], "that save began before the command");
-        let page = stand.driver.saved(stand.now, &SavePart::Commands);
+        let page = fixture.driver.saved(fixture.now, &SavePart::Commands);
         assert_eq!((page.saved.services.len(), page.saved.shards.len()), (1, 1));
-        stand.driver.apply(stand.now, Mail::Saved { revision: page.revision, result });
-        assert_eq!((root.read().remove(0).response, stand.notices().len()), (Response::Done, notices));
+        fixture.driver.apply(fixture.now, Mail::Saved { revision: page.revision, result });
+        assert_eq!((root.read().remove(0).response, fixture.notices().len()), (Response::Done, notices));
     }
-    stand.send(&mut root, [operate(S, WireAction::Disable)]);
-    stand.pass(SECOND);
-    assert_eq!((root.read().len(), stand.notices()), (1, vec!["state_unsaved".to_owned()]), "the disk hangs");
+    fixture.send(&mut root, [operate(S, WireAction::Disable)]);
+    fixture.pass(SECOND);
+    assert_eq!((root.read().len(), fixture.notices()), (1, vec!["state_unsaved".to_owned()]), "the disk hangs");
 }

@@ -3,88 +3,88 @@
 use super::*;
 use crate::config::Update;
 
-pub(super) fn configure(stand: &mut Stand, yaml: &str) {
+pub(super) fn configure(fixture: &mut Fixture, yaml: &str) {
     let config = Config::load(yaml, "test.yaml").map_err(|errors| errors.to_string());
-    let config = config.map(|config| Update::new(config, &stand.driver.engine.config));
-    stand.driver.apply(stand.now, Mail::Reading);
-    stand.driver.apply(stand.now, Mail::Configure(config));
+    let config = config.map(|config| Update::new(config, &fixture.driver.engine.config));
+    fixture.driver.apply(fixture.now, Mail::Reading);
+    fixture.driver.apply(fixture.now, Mail::Configure(config));
 }
 
 #[test]
 fn windows_stay_unless_theirs_has_another_shape() {
-    let mut stand = Stand::with("{}");
-    let mut client = stand.connect(Some(USER));
+    let mut fixture = Fixture::with("{}");
+    let mut client = fixture.connect(Some(USER));
     let entries = vec![entry("a", CallReport::failure("connect"), 5), entry("b/c", CallReport::failure("connect"), 5)];
-    stand.ask(&mut client, Request::ReportBatch { entries });
+    fixture.ask(&mut client, Request::ReportBatch { entries });
     configure(
-        &mut stand,
+        &mut fixture,
         "services: {b: {circuit_breaker: {sliding_window: {size: 50}}}, a: {circuit_breaker: {failure_threshold: 6}}}",
     );
-    let [a, b, c] = ["a", "b", "b/c"].map(|name| stand.service(&mut client, name).window.failed);
+    let [a, b, c] = ["a", "b", "b/c"].map(|name| fixture.service(&mut client, name).window.failed);
     assert_eq!((a, b, c), (5, 0, 0), "a policy holds for all below its service");
     let more = vec![entry("a", CallReport::failure("connect"), 1), entry("b/c", CallReport::failure("connect"), 3)];
-    stand.ask(&mut client, Request::ReportBatch { entries: more });
-    assert_eq!(stand.service(&mut client, "a").state, State::Open, "the sixth is enough now");
-    assert_eq!(stand.service(&mut client, "b").window.failed, 3);
+    fixture.ask(&mut client, Request::ReportBatch { entries: more });
+    assert_eq!(fixture.service(&mut client, "a").state, State::Open, "the sixth is enough now");
+    assert_eq!(fixture.service(&mut client, "b").window.failed, 3);
 }
 
 #[test]
 fn a_service_that_is_open_or_held_stays_so_and_comes_back_by_the_new_rules() {
-    let mut stand = Stand::with("circuit_breaker: {backoff: {jitter: none}, ramp: off}");
-    let mut root = stand.connect(Some(0));
-    stand.trip(&mut root, "open");
-    stand.ask(&mut root, operate("held", WireAction::Disable));
-    configure(&mut stand, "circuit_breaker: {success_threshold: 1, ramp: off, sliding_window: {size: 9}}");
-    assert_eq!(stand.service(&mut root, "held").state, State::Disabled);
-    stand.pass(29 * SECOND);
-    assert_eq!(stand.service(&mut root, "open").state, State::Open, "until when was said already");
-    stand.pass(SECOND);
-    let permit = stand.granted(&mut root, "open");
-    stand.report(&mut root, permit, CallReport::success());
-    assert_eq!(stand.service(&mut root, "open").state, State::Closed, "one probe is enough now");
+    let mut fixture = Fixture::with("circuit_breaker: {backoff: {jitter: none}, ramp: off}");
+    let mut root = fixture.connect(Some(0));
+    fixture.trip(&mut root, "open");
+    fixture.ask(&mut root, operate("held", WireAction::Disable));
+    configure(&mut fixture, "circuit_breaker: {success_threshold: 1, ramp: off, sliding_window: {size: 9}}");
+    assert_eq!(fixture.service(&mut root, "held").state, State::Disabled);
+    fixture.pass(29 * SECOND);
+    assert_eq!(fixture.service(&mut root, "open").state, State::Open, "until when was said already");
+    fixture.pass(SECOND);
+    let permit = fixture.granted(&mut root, "open");
+    fixture.report(&mut root, permit, CallReport::success());
+    assert_eq!(fixture.service(&mut root, "open").state, State::Closed, "one probe is enough now");
 }
 
 #[test]
 fn services_that_are_no_longer_admitted_are_refused_and_wrong_files_change_nothing() {
-    let mut stand = Stand::with("{}");
-    let mut client = stand.connect(Some(USER));
-    stand.granted(&mut client, "a");
-    configure(&mut stand, "circuit_breaker: {no_such_key: 1}");
-    stand.granted(&mut client, "a");
-    configure(&mut stand, "{unknown_services: refuse, services: {b: {}}}");
-    assert_eq!(refused(&stand.acquire(&mut client, "a")), FailureCode::UnknownService);
-    stand.granted(&mut client, "b");
+    let mut fixture = Fixture::with("{}");
+    let mut client = fixture.connect(Some(USER));
+    fixture.granted(&mut client, "a");
+    configure(&mut fixture, "circuit_breaker: {no_such_key: 1}");
+    fixture.granted(&mut client, "a");
+    configure(&mut fixture, "{unknown_services: refuse, services: {b: {}}}");
+    assert_eq!(refused(&fixture.acquire(&mut client, "a")), FailureCode::UnknownService);
+    fixture.granted(&mut client, "b");
 }
 
 #[test]
 fn only_operators_may_ask_for_it_and_some_agents_have_nothing_to_read() {
-    let mut stand = Stand::new();
+    let mut fixture = Fixture::new();
     for (uid, expected) in [(USER, FailureCode::NotPermitted), (0, FailureCode::InvalidArgument)] {
-        let mut client = stand.connect(Some(uid));
-        assert_eq!(refused(&stand.ask(&mut client, Request::Reload)), expected);
-        assert_eq!(refused(&stand.ask(&mut client, Request::Log { filter: "debug".into() })), expected);
+        let mut client = fixture.connect(Some(uid));
+        assert_eq!(refused(&fixture.ask(&mut client, Request::Reload)), expected);
+        assert_eq!(refused(&fixture.ask(&mut client, Request::Log { filter: "debug".into() })), expected);
     }
 }
 
 #[test]
 fn a_learned_policy_holds_over_a_reload_as_long_as_the_configuration_allows_it() {
-    let mut stand = Stand::with("circuit_breaker: {tune: {failure_threshold: 3..9}}");
-    let mut client = stand.connect(Some(AGENT));
-    let mut failures_until_open = |stand: &mut Stand, service: &str| {
+    let mut fixture = Fixture::with("circuit_breaker: {tune: {failure_threshold: 3..9}}");
+    let mut client = fixture.connect(Some(AGENT));
+    let mut failures_until_open = |fixture: &mut Fixture, service: &str| {
         (1..).find(|_| {
-            let permit = stand.granted(&mut client, service);
-            stand.report(&mut client, permit, CallReport::failure("http_503"));
-            stand.service(&mut client, service).state == State::Open
+            let permit = fixture.granted(&mut client, service);
+            fixture.report(&mut client, permit, CallReport::failure("http_503"));
+            fixture.service(&mut client, service).state == State::Open
         })
     };
     let service = |name| ServiceName::parse(name).unwrap();
-    stand.driver.apply(stand.now, Mail::Tune { service: service("a"), policy: "{failure_threshold: 5}" });
-    stand.driver.apply(stand.now, Mail::Tune { service: service("b"), policy: "{failure_threshold: 5}" });
-    assert_eq!(failures_until_open(&mut stand, "a"), Some(5));
+    fixture.driver.apply(fixture.now, Mail::Tune { service: service("a"), policy: "{failure_threshold: 5}" });
+    fixture.driver.apply(fixture.now, Mail::Tune { service: service("b"), policy: "{failure_threshold: 5}" });
+    assert_eq!(failures_until_open(&mut fixture, "a"), Some(5));
     for (yaml, expected) in [("{tune: {failure_threshold: 3..9}}", 5), ("{tune: {failure_threshold: 7..9}}", 10)] {
-        configure(&mut stand, &format!("circuit_breaker: {yaml}"));
+        configure(&mut fixture, &format!("circuit_breaker: {yaml}"));
         assert_eq!(
-            stand.driver.engine.config.policy_of(&service("b")).conditions.failure_threshold,
+            fixture.driver.engine.config.policy_of(&service("b")).conditions.failure_threshold,
             Some(expected),
             "{yaml}"
         );
@@ -93,20 +93,20 @@ fn a_learned_policy_holds_over_a_reload_as_long_as_the_configuration_allows_it()
 
 #[test]
 fn a_large_table_is_updated_in_steps_and_the_answer_waits_for_the_last() {
-    let mut stand = Stand::new();
-    stand.driver.engine.outlets.reload = Some(Arc::default());
-    let mut client = stand.connect(Some(USER));
+    let mut fixture = Fixture::new();
+    fixture.driver.engine.outlets.reload = Some(Arc::default());
+    let mut client = fixture.connect(Some(USER));
     let entries = (0..1_000).map(|number| entry(&format!("s{number}"), CallReport::success(), 1)).collect();
-    stand.ask(&mut client, Request::ReportBatch { entries });
-    let updated = |stand: &Stand| {
-        let services = stand.driver.engine.services().taken();
+    fixture.ask(&mut client, Request::ReportBatch { entries });
+    let updated = |fixture: &Fixture| {
+        let services = fixture.driver.engine.services().taken();
         services.filter(|(_, service)| service.breaker.policy().conditions.failure_threshold == Some(4)).count()
     };
     let (answer, mut answered) = tokio::sync::oneshot::channel();
-    stand.driver.apply(stand.now, Mail::Question { uid: Some(0), service: None, request: Request::Reload, answer });
-    configure(&mut stand, "circuit_breaker: {failure_threshold: 4}");
-    assert!((1..1_000).contains(&updated(&stand)) && answered.try_recv().is_err());
-    stand.pass(SECOND);
-    assert_eq!(updated(&stand), 1_000);
+    fixture.driver.apply(fixture.now, Mail::Question { uid: Some(0), service: None, request: Request::Reload, answer });
+    configure(&mut fixture, "circuit_breaker: {failure_threshold: 4}");
+    assert!((1..1_000).contains(&updated(&fixture)) && answered.try_recv().is_err());
+    fixture.pass(SECOND);
+    assert_eq!(updated(&fixture), 1_000);
     assert!(matches!(answered.try_recv(), Ok(Response::Reloaded(_))));
 }

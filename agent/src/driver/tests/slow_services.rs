@@ -18,14 +18,14 @@ fn steady(rate: usize, seconds: Range<u64>) -> impl Iterator<Item = u64> {
 fn has_incident(starts: impl Iterator<Item = u64>, mut latency: impl FnMut(u64) -> u64) -> bool {
     let mut calls: Vec<_> = starts.map(|start| (start + latency(start), start)).collect();
     calls.sort_unstable();
-    let mut stand = Stand::new();
-    let (mut client, mut now) = (stand.connect(Some(USER)), 0);
+    let mut fixture = Fixture::new();
+    let (mut client, mut now) = (fixture.connect(Some(USER)), 0);
     for (end, start) in calls {
-        stand.pass(Duration::from_millis(end - std::mem::replace(&mut now, end)));
+        fixture.pass(Duration::from_millis(end - std::mem::replace(&mut now, end)));
         let call = CallReport::success().took(Duration::from_millis(end - start));
-        stand.ask(&mut client, Request::ReportBatch { entries: vec![entry(S, call, 1)] });
+        fixture.ask(&mut client, Request::ReportBatch { entries: vec![entry(S, call, 1)] });
     }
-    !merge_hosts(std::iter::once(stand.driver.recorder.incidents(stand.now, IncidentsOf::All)), &[]).is_empty()
+    !merge_hosts(std::iter::once(fixture.driver.recorder.incidents(fixture.now, IncidentsOf::All)), &[]).is_empty()
 }
 
 #[test]

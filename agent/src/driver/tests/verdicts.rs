@@ -20,9 +20,9 @@ struct Host {
 impl Host {
     /// A host that reports `condition`, although its breaker's status shows nothing of it.
     fn reporting(condition: Condition) -> Self {
-        let [mut stand, mut tripped] = [Stand::new(), Stand::new()];
-        let [mut client, mut other] = [&mut stand, &mut tripped].map(|stand| stand.connect(Some(USER)));
-        stand.granted(&mut client, S);
+        let [mut fixture, mut tripped] = [Fixture::new(), Fixture::new()];
+        let [mut client, mut other] = [&mut fixture, &mut tripped].map(|fixture| fixture.connect(Some(USER)));
+        fixture.granted(&mut client, S);
         tripped.trip(&mut other, S);
         let mut report = tripped.reported();
         report.trouble.as_mut().unwrap().condition = condition;
@@ -32,7 +32,7 @@ impl Host {
             while let Some(mail) = mails.recv().await {
                 match mail {
                     Mail::View(ViewMail::Page { answer, .. }) => answer.send(page.clone()).unwrap(),
-                    mail => stand.driver.apply(stand.now, mail),
+                    mail => fixture.driver.apply(fixture.now, mail),
                 }
             }
         });

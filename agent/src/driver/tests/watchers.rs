@@ -4,12 +4,12 @@ use super::*;
 use crate::mail::{EVENTS_MAX, IN_FLIGHT_MAX};
 
 /// Another transition of the service.
-fn flip(stand: &mut Stand, operator: &mut Client) {
-    let action = match stand.service(operator, S).state {
+fn flip(fixture: &mut Fixture, operator: &mut Client) {
+    let action = match fixture.service(operator, S).state {
         State::ForcedOpen => WireAction::ForceClose,
         _ => WireAction::ForceOpen,
     };
-    assert_eq!(stand.ask(operator, operate(S, action)), Response::Done);
+    assert_eq!(fixture.ask(operator, operate(S, action)), Response::Done);
 }
 
 fn states(events: &[(u32, Event)]) -> Vec<(State, State)> {
@@ -22,11 +22,11 @@ fn states(events: &[(u32, Event)]) -> Vec<(State, State)> {
 
 #[test]
 fn a_watcher_is_told_what_happens_to_any_service_and_why() {
-    let mut stand = Stand::new();
-    let (mut client, mut watcher) = (stand.connect(None), stand.connect(None));
-    stand.ask(&mut watcher, Request::Query { service: S.into() });
-    assert_eq!(stand.ask(&mut watcher, Request::Watch), Response::Watching);
-    stand.trip(&mut client, "a/b");
+    let mut fixture = Fixture::new();
+    let (mut client, mut watcher) = (fixture.connect(None), fixture.connect(None));
+    fixture.ask(&mut watcher, Request::Query { service: S.into() });
+    assert_eq!(fixture.ask(&mut watcher, Request::Watch), Response::Watching);
+    fixture.trip(&mut client, "a/b");
     let events = watcher.events();
     let [(1, Event::Transition { service, from, to, reason, retry_after_ms })] = &events[..] else {
         panic!("{events:?}")
@@ -39,24 +39,24 @@ fn a_watcher_is_told_what_happens_to_any_service_and_why() {
 
 #[test]
 fn a_breaker_that_only_measures_tells_what_it_would_have_done() {
-    let mut stand = Stand::new();
-    let mut root = stand.connect(Some(0));
-    stand.ask(&mut root, operate(S, WireAction::MetricsOnly));
-    let mut watcher = stand.connect(None);
-    stand.ask(&mut watcher, Request::Watch);
+    let mut fixture = Fixture::new();
+    let mut root = fixture.connect(Some(0));
+    fixture.ask(&mut root, operate(S, WireAction::MetricsOnly));
+    let mut watcher = fixture.connect(None);
+    fixture.ask(&mut watcher, Request::Watch);
     let entries = vec![entry(S, CallReport::failure("connect"), 30)];
-    stand.ask(&mut root, Request::ReportBatch { entries });
+    fixture.ask(&mut root, Request::ReportBatch { entries });
     let events = watcher.events();
     assert!(matches!(&events[..], [(0, Event::Exceeded { service, .. })] if service == S), "{events:?}");
-    assert_eq!(stand.counter(&mut root, "conditions_exceeded"), 1);
+    assert_eq!(fixture.counter(&mut root, "conditions_exceeded"), 1);
 }
 
 #[test]
 fn what_happened_before_the_watch_is_not_told_though_it_came_with_the_same_mail() {
-    let mut stand = Stand::new();
-    let mut root = stand.connect(Some(0));
+    let mut fixture = Fixture::new();
+    let mut root = fixture.connect(Some(0));
     let [close, open] = [WireAction::ForceClose, WireAction::ForceOpen].map(|action| operate(S, action));
-    stand.send(&mut root, [open, Request::Watch, close]);
+    fixture.send(&mut root, [open, Request::Watch, close]);
     let frames = root.read();
     let kinds: Vec<bool> = frames.iter().map(|frame| matches!(frame.response, Response::Event(_))).collect();
     assert_eq!(kinds, [false, false, false, true], "answers first, then the event: {frames:?}");
@@ -65,44 +65,44 @@ fn what_happened_before_the_watch_is_not_told_though_it_came_with_the_same_mail(
 
 #[test]
 fn a_second_watch_of_a_connection_replaces_the_first() {
-    let mut stand = Stand::new();
-    let mut root = stand.connect(Some(0));
-    let mut watcher = stand.connect(None);
-    stand.ask(&mut watcher, Request::Watch);
-    stand.ask(&mut watcher, Request::Watch);
-    flip(&mut stand, &mut root);
+    let mut fixture = Fixture::new();
+    let mut root = fixture.connect(Some(0));
+    let mut watcher = fixture.connect(None);
+    fixture.ask(&mut watcher, Request::Watch);
+    fixture.ask(&mut watcher, Request::Watch);
+    flip(&mut fixture, &mut root);
     assert_eq!(watcher.events().iter().map(|(id, _)| *id).collect::<Vec<_>>(), [1]);
 }
 
 #[test]
 fn a_watcher_that_does_not_read_misses_events_and_is_told_how_many() {
-    let mut stand = Stand::new();
-    let mut root = stand.connect(Some(0));
-    let mut watcher = stand.connect(None);
-    stand.ask(&mut watcher, Request::Watch);
+    let mut fixture = Fixture::new();
+    let mut root = fixture.connect(Some(0));
+    let mut watcher = fixture.connect(None);
+    fixture.ask(&mut watcher, Request::Watch);
     for _ in 0..EVENTS_MAX + 3 {
-        flip(&mut stand, &mut root);
+        flip(&mut fixture, &mut root);
     }
-    assert_eq!(stand.counter(&mut root, "events_missed"), 3);
+    assert_eq!(fixture.counter(&mut root, "events_missed"), 3);
     assert_eq!(states(&watcher.events()).len(), EVENTS_MAX);
     // The count is sent even if no further event happens.
-    stand.pass(SECOND);
+    fixture.pass(SECOND);
     assert_eq!(watcher.events(), [(0, Event::Missed { events: 3 })]);
-    stand.pass(SECOND);
+    fixture.pass(SECOND);
     assert_eq!(watcher.events(), [], "it is told once");
 }
 
 #[test]
 fn what_was_missed_is_told_before_what_comes_next() {
-    let mut stand = Stand::new();
-    let mut root = stand.connect(Some(0));
-    let mut watcher = stand.connect(None);
-    stand.ask(&mut watcher, Request::Watch);
+    let mut fixture = Fixture::new();
+    let mut root = fixture.connect(Some(0));
+    let mut watcher = fixture.connect(None);
+    fixture.ask(&mut watcher, Request::Watch);
     for _ in 0..EVENTS_MAX + 1 {
-        flip(&mut stand, &mut root);
+        flip(&mut fixture, &mut root);
     }
     watcher.read();
-    flip(&mut stand, &mut root);
+    flip(&mut fixture, &mut root);
     let events = watcher.events();
     assert_eq!(events[0], (0, Event::Missed { events: 1 }));
     assert_eq!(states(&events[1..]), [(State::ForcedOpen, State::Closed)]);
@@ -110,38 +110,38 @@ fn what_was_missed_is_told_before_what_comes_next() {
 
 #[test]
 fn events_never_crowd_out_the_answers_of_a_client_within_its_limits() {
-    let mut stand = Stand::new();
-    let mut root = stand.connect(Some(0));
-    let mut watcher = stand.connect(None);
-    stand.ask(&mut watcher, Request::Watch);
+    let mut fixture = Fixture::new();
+    let mut root = fixture.connect(Some(0));
+    let mut watcher = fixture.connect(None);
+    fixture.ask(&mut watcher, Request::Watch);
     for _ in 0..EVENTS_MAX * 2 {
-        flip(&mut stand, &mut root);
+        flip(&mut fixture, &mut root);
     }
     // As many requests as may wait for an answer, each in a mail of its own.
     for _ in 0..IN_FLIGHT_MAX {
-        stand.send(&mut watcher, [Request::Query { service: S.into() }]);
+        fixture.send(&mut watcher, [Request::Query { service: S.into() }]);
     }
-    assert_eq!(stand.counter(&mut root, "answers_lost"), 0);
+    assert_eq!(fixture.counter(&mut root, "answers_lost"), 0);
     let frames = watcher.read();
     let answers = frames.iter().filter(|frame| matches!(frame.response, Response::Verdict(_)));
     assert_eq!(answers.count(), IN_FLIGHT_MAX);
-    stand.send(&mut watcher, [Request::Query { service: S.into() }]);
+    fixture.send(&mut watcher, [Request::Query { service: S.into() }]);
     assert_eq!(watcher.read().len(), 1);
 }
 
 #[test]
 fn a_connection_whose_answers_find_no_room_is_given_up_and_nobody_else_notices() {
-    let mut stand = Stand::new();
-    let (mut full, mut other) = (stand.connect(None), stand.connect(None));
+    let mut fixture = Fixture::new();
+    let (mut full, mut other) = (fixture.connect(None), fixture.connect(None));
     for _ in 0..OUTBOX_MAX {
-        stand.send(&mut full, [Request::Query { service: S.into() }]);
+        fixture.send(&mut full, [Request::Query { service: S.into() }]);
     }
-    assert_eq!(stand.counter(&mut other, "answers_lost"), 0);
-    stand.send(&mut full, [Request::Query { service: S.into() }]);
-    assert_eq!(stand.counter(&mut other, "answers_lost"), 1);
-    assert_eq!(stand.page(&mut other, None, 1, WithPeers::No).agent.connections, 1);
+    assert_eq!(fixture.counter(&mut other, "answers_lost"), 0);
+    fixture.send(&mut full, [Request::Query { service: S.into() }]);
+    assert_eq!(fixture.counter(&mut other, "answers_lost"), 1);
+    assert_eq!(fixture.page(&mut other, None, 1, WithPeers::No).agent.connections, 1);
     assert_eq!(full.read().len(), OUTBOX_MAX);
     assert_eq!(full.outbox.try_recv(), Err(mpsc::error::TryRecvError::Disconnected));
     // Its session still sends `Gone`.
-    stand.disconnect(&full);
+    fixture.disconnect(&full);
 }

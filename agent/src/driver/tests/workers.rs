@@ -11,81 +11,81 @@ fn report(workers: u32, group: u64) -> PoolReport {
 }
 
 /// Three single-threaded processes whose service has answered quickly.
-fn processes(stand: &mut Stand, uid: u32) -> [Client; 3] {
+fn processes(fixture: &mut Fixture, uid: u32) -> [Client; 3] {
     [(); 3].map(|()| {
-        let mut client = stand.connect(Some(uid));
-        stand.driver.take_pool(stand.now, client.id, report(3, 7));
-        let Response::Granted(permit) = stand.acquire(&mut client, S) else { panic!("the pool is empty") };
-        stand.report(&mut client, permit.id.unwrap(), CallReport::success());
+        let mut client = fixture.connect(Some(uid));
+        fixture.driver.take_pool(fixture.now, client.id, report(3, 7));
+        let Response::Granted(permit) = fixture.acquire(&mut client, S) else { panic!("the pool is empty") };
+        fixture.report(&mut client, permit.id.unwrap(), CallReport::success());
         client
     })
 }
 
-fn decision(stand: &mut Stand, client: &mut Client) -> String {
-    match stand.acquire(client, S) {
+fn decision(fixture: &mut Fixture, client: &mut Client) -> String {
+    match fixture.acquire(client, S) {
         Response::Rejected(rejection) => rejection.reason.code,
         Response::Granted(_) => "granted".into(),
         other => panic!("{other:?}"),
     }
 }
 
-fn shown(stand: &Stand) -> Vec<String> {
-    stand.driver.queries().workers(stand.now, Some(S)).iter().map(ToString::to_string).collect()
+fn shown(fixture: &Fixture) -> Vec<String> {
+    fixture.driver.queries().workers(fixture.now, Some(S)).iter().map(ToString::to_string).collect()
 }
 
 #[test]
 fn the_last_process_waits_and_is_then_rejected_until_a_worker_is_free() {
-    let mut stand = Stand::new();
-    let mut pool = processes(&mut stand, USER);
-    assert_eq!(pool.each_mut().map(|client| decision(&mut stand, client)), ["granted", "granted", "pool_wait"]);
-    stand.pass(SECOND);
-    assert_eq!(decision(&mut stand, &mut pool[2]), "pool_full");
-    assert_eq!(decision(&mut stand, &mut pool[0]), "granted", "its worker is taken already");
-    assert_eq!(shown(&stand), ["payments holds 2 of 3 workers (size from the server)"]);
-    let status = stand.service(&mut pool[2], S);
+    let mut fixture = Fixture::new();
+    let mut pool = processes(&mut fixture, USER);
+    assert_eq!(pool.each_mut().map(|client| decision(&mut fixture, client)), ["granted", "granted", "pool_wait"]);
+    fixture.pass(SECOND);
+    assert_eq!(decision(&mut fixture, &mut pool[2]), "pool_full");
+    assert_eq!(decision(&mut fixture, &mut pool[0]), "granted", "its worker is taken already");
+    assert_eq!(shown(&fixture), ["payments holds 2 of 3 workers (size from the server)"]);
+    let status = fixture.service(&mut pool[2], S);
     assert_eq!((status.rejected, status.reason.unwrap().code.as_str()), (1, "pool_full"));
 
-    let [mut other_user, ..] = processes(&mut stand, OPERATOR);
-    assert_eq!(decision(&mut stand, &mut other_user), "granted");
-    stand.driver.apply(stand.now, Mail::Gone { connection: pool[1].id, by_shutdown: false });
-    assert_eq!(decision(&mut stand, &mut pool[2]), "granted");
+    let [mut other_user, ..] = processes(&mut fixture, OPERATOR);
+    assert_eq!(decision(&mut fixture, &mut other_user), "granted");
+    fixture.driver.apply(fixture.now, Mail::Gone { connection: pool[1].id, by_shutdown: false });
+    assert_eq!(decision(&mut fixture, &mut pool[2]), "granted");
 }
 
-fn assert_held(stand: &Stand, held: u32) {
-    assert_eq!(shown(stand), [format!("payments holds {held} of 3 workers (size from the server)")]);
+fn assert_held(fixture: &Fixture, held: u32) {
+    assert_eq!(shown(fixture), [format!("payments holds {held} of 3 workers (size from the server)")]);
 }
 
 #[test]
 fn a_drilled_call_holds_a_worker_only_if_it_gets_a_permit() {
     for (fail_ppm, delay_ms) in [(1_000_000, 0), (1_000_000, 100), (0, 100)] {
-        let mut stand = Stand::start("drills: on", GossipHealth::Running);
+        let mut fixture = Fixture::start("drills: on", GossipHealth::Running);
         let ([mut client, _second, _third], mut operator) =
-            (processes(&mut stand, USER), stand.connect(Some(OPERATOR)));
+            (processes(&mut fixture, USER), fixture.connect(Some(OPERATOR)));
         let faults = Faults { fail_ppm, delay_ms, hosts_ppm: 1_000_000, for_ms: 10_000 };
-        let started = stand.ask(&mut operator, Request::Drill { service: S.into(), faults });
+        let started = fixture.ask(&mut operator, Request::Drill { service: S.into(), faults });
         assert!(matches!(started, Response::Drills(_)), "{started:?}");
         // The drill's own breaker rejects the later calls.
         for _ in 0..15 {
-            let response = stand.acquire(&mut client, S);
-            assert_held(&stand, u32::from(fail_ppm == 0));
+            let response = fixture.acquire(&mut client, S);
+            assert_held(&fixture, u32::from(fail_ppm == 0));
             if let Response::Delayed(Delayed { answer: Ok(permit), .. }) = response {
-                stand.report(&mut client, permit.id.unwrap(), CallReport::success());
+                fixture.report(&mut client, permit.id.unwrap(), CallReport::success());
             }
-            assert_held(&stand, 0);
+            assert_held(&fixture, 0);
         }
     }
 }
 
 #[test]
 fn an_invalid_or_repeated_report_frees_the_worker_once() {
-    let mut stand = Stand::new();
-    let mut pool = processes(&mut stand, USER);
-    let [permit, _] = [0, 1].map(|process| stand.granted(&mut pool[process], S));
+    let mut fixture = Fixture::new();
+    let mut pool = processes(&mut fixture, USER);
+    let [permit, _] = [0, 1].map(|process| fixture.granted(&mut pool[process], S));
     let invalid = Request::Report { permit, call: CallReport { duration_us: Some(u64::MAX), ..CallReport::success() } };
-    assert_eq!(refused(&stand.ask(&mut pool[0], invalid)), FailureCode::InvalidArgument);
-    assert_held(&stand, 1);
-    stand.report(&mut pool[0], permit, CallReport::success());
-    assert_held(&stand, 1);
+    assert_eq!(refused(&fixture.ask(&mut pool[0], invalid)), FailureCode::InvalidArgument);
+    assert_held(&fixture, 1);
+    fixture.report(&mut pool[0], permit, CallReport::success());
+    assert_held(&fixture, 1);
 }
 
 #[test]
@@ -95,67 +95,71 @@ fn the_policy_sets_the_limits_of_a_library_and_of_a_shared_pool() {
         ("enforce: 0%", ReserveMode::Shadow, 0, "granted", 1),
         ("adaptive_concurrency: off", ReserveMode::Off, 9, "granted", 0),
     ] {
-        let mut stand = Stand::with(&format!("defaults: {{circuit_breaker: {{max_concurrent: 9, {policy}}}}}"));
-        let mut pool = processes(&mut stand, USER);
-        pool.iter_mut().for_each(|client| drop(decision(&mut stand, client)));
-        stand.pass(SECOND);
-        let mut late = stand.connect(Some(USER));
-        let limits = stand.driver.take_pool(stand.now, late.id, report(3, 7)).unwrap();
+        let mut fixture = Fixture::with(&format!("defaults: {{circuit_breaker: {{max_concurrent: 9, {policy}}}}}"));
+        let mut pool = processes(&mut fixture, USER);
+        pool.iter_mut().for_each(|client| drop(decision(&mut fixture, client)));
+        fixture.pass(SECOND);
+        let mut late = fixture.connect(Some(USER));
+        let limits = fixture.driver.take_pool(fixture.now, late.id, report(3, 7)).unwrap();
         assert_eq!((limits.mode, limits.max_concurrent), (mode, max_concurrent), "{policy}");
-        assert_eq!(decision(&mut stand, &mut late), last, "{policy}");
-        assert_eq!(stand.service(&mut late, S).would_refuse, would_reject, "{policy}");
-        let in_incidents: u64 = stand.history().incidents.iter().map(IncidentSummary::pool_full).sum();
+        assert_eq!(decision(&mut fixture, &mut late), last, "{policy}");
+        assert_eq!(fixture.service(&mut late, S).would_refuse, would_reject, "{policy}");
+        let in_incidents: u64 = fixture.history().incidents.iter().map(IncidentSummary::pool_full).sum();
         assert_eq!(in_incidents, would_reject, "{policy}");
     }
 }
 
 #[test]
 fn a_library_s_rejections_are_shown_until_its_pool_drains() {
-    let mut stand = Stand::new();
-    let mut client = stand.connect(Some(USER));
+    let mut fixture = Fixture::new();
+    let mut client = fixture.connect(Some(USER));
     let reasons = [(6, 4), (6, 0), (6, 0), (6, 0), (1, 0)].map(|(held, rejected)| {
-        stand.driver.take_pool(stand.now, client.id, PoolReport { held, rejected, ..report(8, 0) });
-        stand.driver.take_pool(stand.now, client.id, PoolReport { source: SizeSource::Default, ..report(10_000, 0) });
-        stand.pass(SECOND);
-        stand.service(&mut client, S).reason.is_some()
+        fixture.driver.take_pool(fixture.now, client.id, PoolReport { held, rejected, ..report(8, 0) });
+        fixture.driver.take_pool(
+            fixture.now,
+            client.id,
+            PoolReport { source: SizeSource::Default, ..report(10_000, 0) },
+        );
+        fixture.pass(SECOND);
+        fixture.service(&mut client, S).reason.is_some()
     });
-    assert_eq!((reasons, stand.service(&mut client, S).rejected), ([true, true, true, true, false], 4));
+    assert_eq!((reasons, fixture.service(&mut client, S).rejected), ([true, true, true, true, false], 4));
     assert_eq!(
-        shown(&stand),
+        shown(&fixture),
         ["payments holds 1 of 8 workers (size from the server)", "payments holds 0 of 10000 workers (default size)"]
     );
 }
 
 #[test]
 fn an_unknown_pool_is_shown_as_assumed() {
-    let mut stand = Stand::new();
-    let mut client = stand.connect(Some(USER));
-    stand.driver.take_pool(stand.now, client.id, report(0, 0));
-    decision(&mut stand, &mut client);
-    assert_eq!(shown(&stand), ["payments holds 1 of 20 workers (assumed size)"]);
+    let mut fixture = Fixture::new();
+    let mut client = fixture.connect(Some(USER));
+    fixture.driver.take_pool(fixture.now, client.id, report(0, 0));
+    decision(&mut fixture, &mut client);
+    assert_eq!(shown(&fixture), ["payments holds 1 of 20 workers (assumed size)"]);
 }
 
 #[test]
 fn a_full_pool_forbids_only_its_own_user_s_retries() {
-    let mut stand = Stand::new();
-    let mut clients = [USER, OPERATOR].map(|uid| stand.connect(Some(uid)));
-    stand.driver.take_pool(stand.now, clients[0].id, PoolReport { held: 6, rejected: 1, ..report(8, 0) });
-    let on_page = |stand: &Stand| stand.driver.engine.services().outlook_of(stand.now, S).unwrap().may_retry;
-    assert!(!on_page(&stand));
+    let mut fixture = Fixture::new();
+    let mut clients = [USER, OPERATOR].map(|uid| fixture.connect(Some(uid)));
+    fixture.driver.take_pool(fixture.now, clients[0].id, PoolReport { held: 6, rejected: 1, ..report(8, 0) });
+    let on_page = |fixture: &Fixture| fixture.driver.engine.services().outlook_of(fixture.now, S).unwrap().may_retry;
+    assert!(!on_page(&fixture));
     let may_retry = |response| matches!(response, Response::Granted(permit) if permit.retry == Retry::Yes);
-    assert_eq!(clients.each_mut().map(|client| may_retry(stand.acquire(client, S))), [false, true]);
-    assert!(on_page(&stand));
+    assert_eq!(clients.each_mut().map(|client| may_retry(fixture.acquire(client, S))), [false, true]);
+    assert!(on_page(&fixture));
 }
 
 const LEARNED: Learned = Learned { samples: 100, latency_us: 30_000, shortage_ppm: 7 };
 
 #[test]
 fn a_new_process_gets_what_the_same_pool_has_learned_of_the_whole_service() {
-    let mut stand = Stand::new();
+    let mut fixture = Fixture::new();
     let mut exchange = |uid, workers, service: &str, learned| {
-        let (client, details) = (stand.connect(Some(uid)), Some(PoolDetails { learned, ..PoolDetails::default() }));
+        let (client, details) = (fixture.connect(Some(uid)), Some(PoolDetails { learned, ..PoolDetails::default() }));
         let report = PoolReport { service: service.into(), details, ..report(workers, 0) };
-        stand.driver.take_pool(stand.now, client.id, report).unwrap().learned.unwrap()
+        fixture.driver.take_pool(fixture.now, client.id, report).unwrap().learned.unwrap()
     };
     exchange(USER, 8, "api/quote", LEARNED);
     let new = Learned { samples: 2, latency_us: 4_000_000, shortage_ppm: 1_000_000 };
@@ -165,17 +169,17 @@ fn a_new_process_gets_what_the_same_pool_has_learned_of_the_whole_service() {
 }
 
 /// A server whose processes announce their requests, and know the services `payments` and `db`.
-struct Server(Stand, Vec<Client>);
+struct Server(Fixture, Vec<Client>);
 
 impl Server {
     fn start(processes: u32, threads: u32, kind: PoolKind) -> Self {
-        let (mut stand, details) = (Stand::new(), Some(PoolDetails { learned: LEARNED, kind }));
-        let clients: Vec<_> = (0..processes).map(|_| stand.connect(Some(USER))).collect();
+        let (mut fixture, details) = (Fixture::new(), Some(PoolDetails { learned: LEARNED, kind }));
+        let clients: Vec<_> = (0..processes).map(|_| fixture.connect(Some(USER))).collect();
         for (client, service) in clients.iter().flat_map(|client| [(client, S), (client, "db")]) {
             let report = PoolReport { service: service.into(), threads, details, ..report(processes * threads, 7) };
-            stand.driver.take_pool(stand.now, client.id, report);
+            fixture.driver.take_pool(fixture.now, client.id, report);
         }
-        Self(stand, clients)
+        Self(fixture, clients)
     }
 
     fn note(&mut self, process: usize, note: WorkerNote) {
@@ -237,16 +241,16 @@ fn a_process_with_its_own_queue_keeps_a_thread_only_while_the_service_does_not_a
 #[test]
 fn virtual_threads_and_a_service_s_own_pool_ride_out_a_total_hang_for_a_time() {
     let seconds_allowed = |(workers, kind, connections)| {
-        let (mut stand, details) = (Stand::new(), Some(PoolDetails { learned: LEARNED, kind }));
-        let mut client = stand.connect(Some(USER));
+        let (mut fixture, details) = (Fixture::new(), Some(PoolDetails { learned: LEARNED, kind }));
+        let mut client = fixture.connect(Some(USER));
         let report = PoolReport { source: SizeSource::Default, details, connections, ..report(workers, 0) };
         let allowed = (0..1_000).take_while(|call| {
-            stand.driver.take_pool(stand.now, client.id, report.clone());
-            let Response::Granted(permit) = stand.acquire(&mut client, S) else { return false };
+            fixture.driver.take_pool(fixture.now, client.id, report.clone());
+            let Response::Granted(permit) = fixture.acquire(&mut client, S) else { return false };
             if *call < 30 {
-                stand.report(&mut client, permit.id.unwrap(), CallReport::success());
+                fixture.report(&mut client, permit.id.unwrap(), CallReport::success());
             }
-            stand.pass(SECOND / 10);
+            fixture.pass(SECOND / 10);
             true
         });
         (allowed.count() - 30) / 10
@@ -258,11 +262,11 @@ fn virtual_threads_and_a_service_s_own_pool_ride_out_a_total_hang_for_a_time() {
 
 #[test]
 fn a_service_s_own_pool_is_shown_while_it_is_full() {
-    let mut stand = Stand::new();
-    let client = stand.connect(Some(USER));
+    let mut fixture = Fixture::new();
+    let client = fixture.connect(Some(USER));
     for (rejected, text) in [(0, "200 workers (size from the server)"), (1, "10 connections (configured size)")] {
         let report = PoolReport { held: 7, rejected, connections: Some(10), ..report(200, 0) };
-        stand.driver.take_pool(stand.now, client.id, report);
-        assert_eq!(shown(&stand), [format!("payments holds 7 of {text}")]);
+        fixture.driver.take_pool(fixture.now, client.id, report);
+        assert_eq!(shown(&fixture), [format!("payments holds 7 of {text}")]);
     }
 }

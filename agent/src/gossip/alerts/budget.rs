@@ -11,7 +11,7 @@ use crate::core::time::MonoTime;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct BatchDeadlines {
     /// Opening updates: after the usual delay, or when the budget covers a whole fan-out.
-    pub(super) opening: MonoTime,
+    pub(super) trip: MonoTime,
     /// Other alerts: later as the budget runs low.
     pub(super) other: MonoTime,
     /// Alerts for the listeners only.
@@ -24,7 +24,7 @@ pub(super) struct SentBatch {
     /// The remaining budget.
     pub(super) tokens: u32,
     /// Whether the batch had opening updates.
-    pub(super) has_openings: bool,
+    pub(super) has_trips: bool,
 }
 
 /// Tokens saved up, as time.
@@ -75,7 +75,7 @@ pub(super) const DATAGRAMS: RefillRate =
     RefillRate { each: Duration::from_nanos(1_000_000_000 / DATAGRAMS_PER_SECOND as u64), most: DATAGRAMS_BURST };
 
 /// Datagrams reserved for opening updates: enough for two updates on each of 200 services that fail at once.
-pub(super) const KEPT_FOR_OPENINGS: u32 = 192;
+pub(super) const KEPT_FOR_TRIPS: u32 = 192;
 
 /// Most datagrams a second and host, in the long run: 360 KB/s, when everything fails at once.
 pub(super) const DATAGRAMS_PER_SECOND: u32 = 300;

@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::core::digest::{PeerReport, Phase, Stay};
+use crate::core::digest::{Participation, PeerReport, Phase};
 use crate::core::name::{HostId, ServiceName};
 use crate::core::recovery::probes::Probes;
 use crate::core::time::MonoTime;
@@ -14,7 +14,7 @@ use crate::core::time::MonoTime;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct SeenAlerts {
     newest: LruMap<(HostId, ServiceName), SeenVersion>,
-    services: LruMap<ServiceName, SeenOpenings>,
+    services: LruMap<ServiceName, SeenTrips>,
 }
 
 /// Identifies the newest report of a host about a service.
@@ -32,16 +32,16 @@ pub(super) struct Novelty {
     /// It is the newest for its host and service.
     pub(super) is_fresh: bool,
     /// What it adds to our knowledge of an opening.
-    pub(super) of_opening: Option<OpeningNews>,
+    pub(super) of_trip: Option<TripNews>,
 }
 
 /// News about an opening; greater is more urgent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum OpeningNews {
+pub(super) enum TripNews {
     /// A probe's claim or result.
     Probe,
     /// A new opening or phase, one of the first joins, or the trip of a host's own breaker.
-    Opening,
+    Trip,
 }
 
 /// A map of at most `most` entries that evicts the least recently updated one.
@@ -55,15 +55,15 @@ struct LruMap<K, V> {
 
 /// The known openings of one service.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-struct SeenOpenings {
-    openings: BTreeMap<u64, SeenOpening>,
+struct SeenTrips {
+    trips: BTreeMap<u64, SeenTrip>,
     /// When news last arrived of an opening that refuses calls.
-    refused_at: Option<MonoTime>,
+    rejected_at: Option<MonoTime>,
 }
 
 /// What is known about one opening.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-struct SeenOpening {
+struct SeenTrip {
     /// One bit for each phase seen.
     phases: u8,
     /// The first [`JOINS_RELAYED`] hosts that entered it.
@@ -87,45 +87,47 @@ impl SeenAlerts {
         let key = (host.clone(), digest.service.clone());
         let known = self.newest.find(&key).copied();
         let is_fresh = known.is_none_or(|known| known.version < version);
-        let stands = digest.flags.standing;
+        let stands = digest.flags.tripped;
         if is_fresh {
             *self.newest.touch(key) = SeenVersion { version, stands };
         }
         let has_tripped = is_fresh && stands && !known.is_some_and(|known| known.stands);
-        let reported = digest.stay.and_then(|stay| self.services.touch(digest.service.clone()).take(host, &stay, now));
-        Novelty { is_fresh, of_opening: reported.max(has_tripped.then_some(OpeningNews::Opening)) }
+        let reported = digest
+            .participation
+            .and_then(|participation| self.services.touch(digest.service.clone()).take(host, &participation, now));
+        Novelty { is_fresh, of_trip: reported.max(has_tripped.then_some(TripNews::Trip)) }
     }
 
     /// Returns when news last arrived of an opening that refuses calls to the service.
-    pub(super) fn refused_at(&self, service: &ServiceName) -> Option<MonoTime> {
-        self.services.find(service)?.refused_at
+    pub(super) fn rejected_at(&self, service: &ServiceName) -> Option<MonoTime> {
+        self.services.find(service)?.rejected_at
     }
 }
 
-impl SeenOpenings {
-    fn take(&mut self, host: &HostId, stay: &Stay, now: MonoTime) -> Option<OpeningNews> {
-        let is_highest = self.openings.last_key_value().is_none_or(|(highest, _)| *highest <= stay.number);
-        let is_old = self.openings.first_key_value().is_some_and(|(lowest, _)| stay.number < *lowest);
-        if is_old && self.openings.len() >= OPENINGS_MAX {
+impl SeenTrips {
+    fn take(&mut self, host: &HostId, participation: &Participation, now: MonoTime) -> Option<TripNews> {
+        let is_highest = self.trips.last_key_value().is_none_or(|(highest, _)| *highest <= participation.number);
+        let is_old = self.trips.first_key_value().is_some_and(|(lowest, _)| participation.number < *lowest);
+        if is_old && self.trips.len() >= TRIPS_MAX {
             return None;
         }
-        let facts = self.openings.entry(stay.number).or_default();
-        let is_new_host = stay.phase == Phase::Open && facts.take_host(host);
-        let news = facts.take(host, stay).max(is_new_host.then_some(OpeningNews::Opening));
-        if self.openings.len() > OPENINGS_MAX {
-            self.openings.pop_first();
+        let facts = self.trips.entry(participation.number).or_default();
+        let is_new_host = participation.phase == Phase::Open && facts.take_host(host);
+        let news = facts.take(host, participation).max(is_new_host.then_some(TripNews::Trip));
+        if self.trips.len() > TRIPS_MAX {
+            self.trips.pop_first();
         }
         if news.is_some() && is_highest {
-            self.refused_at = stay.is_in().then_some(now);
+            self.rejected_at = participation.is_in().then_some(now);
         }
         news
     }
 }
 
-impl SeenOpening {
-    fn take(&mut self, host: &HostId, stay: &Stay) -> Option<OpeningNews> {
-        let Probes { claimed, highest, failed, failures, good, fastest_us: _ } = stay.probes;
-        let phase = match stay.phase {
+impl SeenTrip {
+    fn take(&mut self, host: &HostId, participation: &Participation) -> Option<TripNews> {
+        let Probes { claimed, highest, failed, failures, good, fastest_us: _ } = participation.probes;
+        let phase = match participation.phase {
             Phase::Open => 1,
             Phase::HalfOpen => 2,
             Phase::Closed => 4,
@@ -136,7 +138,7 @@ impl SeenOpening {
             | raise(&mut self.failed, failed)
             | raise(&mut self.failures, failures)
             | (good > 0 && self.take_good(host, failed, good));
-        is_new_phase.then_some(OpeningNews::Opening).max(is_new_probe.then_some(OpeningNews::Probe))
+        is_new_phase.then_some(TripNews::Trip).max(is_new_probe.then_some(TripNews::Probe))
     }
 
     fn take_host(&mut self, host: &HostId) -> bool {
@@ -192,7 +194,7 @@ pub(super) const NEWEST_MAX: usize = 16_384;
 pub(super) const SERVICES_MAX: usize = 1_024;
 
 /// Most openings of one service: the current one, its successor, and one left on each side of a partition.
-pub(super) const OPENINGS_MAX: usize = 4;
+pub(super) const TRIPS_MAX: usize = 4;
 
 /// Joins relayed per opening: a host whose own calls fail follows two others.
 pub(super) const JOINS_RELAYED: usize = 2;

@@ -1,7 +1,7 @@
 //! The kinds of alert, each with its priority, fan-out and share of the budget.
 
-use super::budget::KEPT_FOR_OPENINGS;
-use super::dedup::OpeningNews;
+use super::budget::KEPT_FOR_TRIPS;
+use super::dedup::TripNews;
 use super::view::LISTENERS;
 use super::wire::Audience;
 
@@ -9,7 +9,7 @@ use super::wire::Audience;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum AlertKind {
     /// A new opening or phase, or the trip of a host's own breaker.
-    Opening,
+    Trip,
     /// A failure of our own, sent only to the listeners.
     ListenersOnly,
     /// The results of calls during a ramp.
@@ -24,17 +24,17 @@ pub(super) enum AlertKind {
 }
 
 impl AlertKind {
-    pub(super) fn of(news: OpeningNews) -> Self {
+    pub(super) fn of(news: TripNews) -> Self {
         match news {
-            OpeningNews::Opening => Self::Opening,
-            OpeningNews::Probe => Self::Probe,
+            TripNews::Trip => Self::Trip,
+            TripNews::Probe => Self::Probe,
         }
     }
 
     /// The number of peers that each host sends it to.
     pub(super) fn fan_out(self) -> usize {
         match self {
-            Self::Opening | Self::Probe => FAN_OUT,
+            Self::Trip | Self::Probe => FAN_OUT,
             Self::ListenersOnly => LISTENERS,
             Self::Failing | Self::Lone => FAN_OUT_REPORT,
             Self::Poll => FAN_OUT_POLL,
@@ -44,16 +44,16 @@ impl AlertKind {
     pub(super) fn to(self) -> Audience {
         match self {
             Self::ListenersOnly => Audience::Listeners,
-            Self::Opening | Self::Failing | Self::Probe | Self::Lone | Self::Poll => Audience::All,
+            Self::Trip | Self::Failing | Self::Probe | Self::Lone | Self::Poll => Audience::All,
         }
     }
 
     /// Tokens that it must leave for more urgent alerts.
     pub(super) fn reserve(self) -> u32 {
         match self {
-            Self::Opening => 0,
+            Self::Trip => 0,
             Self::ListenersOnly | Self::Poll => FAN_OUT as u32,
-            Self::Failing | Self::Probe | Self::Lone => KEPT_FOR_OPENINGS,
+            Self::Failing | Self::Probe | Self::Lone => KEPT_FOR_TRIPS,
         }
     }
 }

@@ -12,7 +12,7 @@ use rand::rngs::StdRng;
 use super::kind::FAN_OUT_REPORT;
 use super::*;
 use crate::core::breaker::state::StateKind;
-use crate::core::digest::{Phase, Stay};
+use crate::core::digest::{Participation, Phase};
 use crate::core::recovery::probes::Probes;
 
 /// One host and its clock.
@@ -89,13 +89,13 @@ fn failing(name: &str, sequence: u64) -> FailureDigest {
 }
 
 /// A host in an opening, and the probes it knows of.
-fn opening(name: &str, sequence: u64, number: u64, phase: Phase, probes: Probes) -> FailureDigest {
-    let stay = Stay { number, phase, age: Duration::ZERO, probes };
-    FailureDigest { sequence, stay: Some(stay), ..FailureDigest::of(service(name), StateKind::Open) }
+fn cluster_trip(name: &str, sequence: u64, number: u64, phase: Phase, probes: Probes) -> FailureDigest {
+    let participation = Participation { number, phase, age: Duration::ZERO, probes };
+    FailureDigest { sequence, participation: Some(participation), ..FailureDigest::of(service(name), StateKind::Open) }
 }
 
 fn open(name: &str, sequence: u64, number: u64) -> FailureDigest {
-    opening(name, sequence, number, Phase::Open, Probes::default())
+    cluster_trip(name, sequence, number, Phase::Open, Probes::default())
 }
 
 fn told_of(number: u16, digest: FailureDigest) -> AlertEntry {
@@ -112,7 +112,7 @@ fn read(parcel: &OutgoingAlerts) -> Vec<AlertEntry> {
 fn news_goes_to_six_different_peers_at_once_and_only_once() {
     let mut me = Host::with_peers(20);
     assert_eq!(me.alerts.next_at(), None);
-    me.push(Urgency::Opening, open("pay", 1, 3));
+    me.push(Urgency::Trip, open("pay", 1, 3));
     let sent = me.sent_within(0);
     let to: BTreeSet<_> = sent.iter().map(|parcel| parcel.to).collect();
     assert_eq!((sent.len(), to.len()), (FAN_OUT, FAN_OUT));
@@ -132,7 +132,7 @@ fn testimony_goes_to_four_peers_and_a_place_that_leaves_with_it_to_six() {
     for urgency in [Urgency::Failing, Urgency::Lone] {
         let mut me = Host::with_peers(20);
         me.push(urgency, failing("a", 1));
-        me.push(Urgency::Opening, open("b", 2, 3));
+        me.push(Urgency::Trip, open("b", 2, 3));
         let sent = me.sent_within(0);
         let to: BTreeSet<_> = sent.iter().map(|parcel| parcel.to).collect();
         assert_eq!((sent.len(), to.len()), (6, 6));
@@ -146,11 +146,12 @@ fn testimony_goes_to_four_peers_and_a_place_that_leaves_with_it_to_six() {
 #[test]
 fn probes_of_many_services_leave_room_for_what_fails() {
     let mut me = Host::with_peers(20);
-    (0..200).for_each(|number| me.push(Urgency::Opening, open(&number.to_string(), 1, 1)));
+    (0..200).for_each(|number| me.push(Urgency::Trip, open(&number.to_string(), 1, 1)));
     me.sent_within(5_000);
     for claimed in 1..=20 {
         let probes = Probes { claimed, ..Probes::default() };
-        (0..200).for_each(|number| me.push(Urgency::Opening, opening(&number.to_string(), 2, 1, Phase::Open, probes)));
+        (0..200)
+            .for_each(|number| me.push(Urgency::Trip, cluster_trip(&number.to_string(), 2, 1, Phase::Open, probes)));
         me.sent_within(50);
     }
     me.push(Urgency::Failing, failing("pay", 1));
@@ -203,7 +204,7 @@ fn that_a_third_host_joined_is_told_to_the_driver_and_nobody_else() {
     assert_eq!(me.receive(4, &[told_of(4, open("pay", 1, 3))]), ["host-4 pay"]);
     assert_eq!(me.sent_within(10).len(), FAN_OUT, "the second, which convinces whoever finds its own calls failing");
     assert_eq!(me.receive(5, &[told_of(5, open("pay", 1, 3))]), ["host-5 pay"]);
-    me.push(Urgency::Opening, open("pay", 1, 3));
+    me.push(Urgency::Trip, open("pay", 1, 3));
     assert_eq!(me.sent_within(60_000), []);
     assert_eq!(me.counted("s_suppressed"), 2);
 }
@@ -212,7 +213,7 @@ fn that_a_third_host_joined_is_told_to_the_driver_and_nobody_else() {
 fn each_new_place_is_passed_on_whoever_tells_it() {
     let probes =
         |highest, failed, failures, good| Probes { claimed: 0, highest, failed, failures, good, fastest_us: None };
-    let at = |phase, probes| opening("pay", 1, 3, phase, probes);
+    let at = |phase, probes| cluster_trip("pay", 1, 3, phase, probes);
     let places = [
         open("pay", 1, 3),
         at(Phase::HalfOpen, probes(0, 0, 0, 0)),
@@ -224,15 +225,17 @@ fn each_new_place_is_passed_on_whoever_tells_it() {
         open("pay", 1, 4),
     ];
     let mut me = Host::with_peers(20);
-    for (number, opening) in (1..).zip(places) {
-        me.receive(number, &[told_of(number, opening.clone())]);
-        assert_eq!(me.sent_within(10).len(), FAN_OUT, "{:?}", opening.stay);
-        if opening.stay.is_some_and(|stay| stay.phase == Phase::Closed) {
+    for (number, cluster_trip) in (1..).zip(places) {
+        me.receive(number, &[told_of(number, cluster_trip.clone())]);
+        assert_eq!(me.sent_within(10).len(), FAN_OUT, "{:?}", cluster_trip.participation);
+        if cluster_trip.participation.is_some_and(|participation| participation.phase == Phase::Closed) {
             continue;
         }
-        let stay = opening.stay.map(|stay| Stay { probes: Probes { good: 0, ..stay.probes }, ..stay });
-        me.receive(number + 9, &[told_of(number + 9, FailureDigest { stay, ..opening })]);
-        let is_second_host = stay.is_some_and(|stay| stay.phase == Phase::Open);
+        let participation = cluster_trip
+            .participation
+            .map(|participation| Participation { probes: Probes { good: 0, ..participation.probes }, ..participation });
+        me.receive(number + 9, &[told_of(number + 9, FailureDigest { participation, ..cluster_trip })]);
+        let is_second_host = participation.is_some_and(|participation| participation.phase == Phase::Open);
         assert_eq!(me.sent_within(10).len(), if is_second_host { FAN_OUT } else { 0 });
     }
 }
@@ -318,11 +321,11 @@ fn the_budget_holds_gathering_grows_and_places_go_all_the_same() {
             me.push(Urgency::Failing, failing(&format!("service-{}", (milli * 3 + name) % 400), sequence));
         }
         if milli % 100 == 50 {
-            me.push(Urgency::Opening, open(&format!("place-{milli}"), sequence, 3));
+            me.push(Urgency::Trip, open(&format!("place-{milli}"), sequence, 3));
         }
         for parcel in me.sent_within(1) {
             sent += 1;
-            places.extend(read(&parcel).iter().filter_map(|told| told.peer_report.digest.stay.map(|_| milli)));
+            places.extend(read(&parcel).iter().filter_map(|told| told.peer_report.digest.participation.map(|_| milli)));
         }
     }
     let allowed = u64::from(10 * budget::DATAGRAMS_PER_SECOND + DATAGRAMS_BURST);
@@ -365,10 +368,10 @@ fn of_what_waits_for_the_budget_the_newest_word_of_each_host_and_service_goes() 
 #[test]
 fn alone_nothing_is_sent_nor_kept() {
     let mut me = Host::with_peers(0);
-    me.push(Urgency::Opening, open("pay", 1, 3));
+    me.push(Urgency::Trip, open("pay", 1, 3));
     assert_eq!(me.alerts.next_at(), None);
     let mut me = Host::with_peers(2);
-    me.push(Urgency::Opening, open("pay", 1, 3));
+    me.push(Urgency::Trip, open("pay", 1, 3));
     me.alerts.update_neighbours(&[]);
     assert_eq!((me.alerts.next_at(), me.sent_within(1_000)), (None, vec![]));
 }
@@ -377,11 +380,11 @@ fn alone_nothing_is_sent_nor_kept() {
 fn a_name_of_the_longest_kind_at_both_ends_is_not_sent_and_counted() {
     let mut me = Host::with_peers(20);
     let long = |len| open(&"s".repeat(len), u64::MAX, u64::MAX);
-    me.push(Urgency::Opening, long(crate::core::name::NAME_MAX));
+    me.push(Urgency::Trip, long(crate::core::name::NAME_MAX));
     assert_eq!((me.sent_within(0).len(), me.counted("s_dropped")), (FAN_OUT, 0));
     let speaker = AlertSender { host: HostId::new(&"h".repeat(64)), ..speaker(0) };
     me.alerts = Alerts::new(speaker, View::new(host(0), 1), Arc::clone(&me.counters));
     me.alerts.update_neighbours(&[neighbour(1)]);
-    me.push(Urgency::Opening, long(crate::core::name::NAME_MAX));
+    me.push(Urgency::Trip, long(crate::core::name::NAME_MAX));
     assert_eq!((me.sent_within(10), me.counted("s_dropped"), me.counted("s_overflowed")), (vec![], 1, 1));
 }

@@ -91,7 +91,7 @@ impl Cluster {
         members
     }
 
-    fn standing(&self, node: &str) -> Option<(u64, Liveness)> {
+    fn presence(&self, node: &str) -> Option<(u64, Liveness)> {
         let members = self.members();
         members.iter().find(|member| member.node.as_str() == node).map(|member| (member.incarnation, member.liveness))
     }
@@ -228,17 +228,17 @@ fn a_peer_is_live_when_its_heartbeat_moves_and_silent_when_it_has_not_for_long_e
     let (mut cluster, mut b) = (Cluster::new(), Somebody::new("b", 1));
     for _ in 0..20 {
         cluster.turn(&[&b]);
-        assert_eq!(cluster.standing("b"), Some((1, Liveness::Silent)), "it may long be dead");
+        assert_eq!(cluster.presence("b"), Some((1, Liveness::Silent)), "it may long be dead");
     }
     cluster.turn(&[b.beat()]);
     for turns in 0..6 {
-        assert_eq!(cluster.standing("b"), Some((1, Liveness::Live)));
+        assert_eq!(cluster.presence("b"), Some((1, Liveness::Live)));
         assert_eq!(cluster.members()[0].last_contact, Duration::from_millis(500) * turns);
         cluster.turn(&[&b]);
     }
-    assert_eq!(cluster.standing("b"), Some((1, Liveness::Silent)));
+    assert_eq!(cluster.presence("b"), Some((1, Liveness::Silent)));
     cluster.turn(&[]);
-    assert_eq!(cluster.standing("b"), None);
+    assert_eq!(cluster.presence("b"), None);
 }
 
 #[test]
@@ -255,7 +255,7 @@ fn of_a_restarted_peer_only_the_new_life_is_left_in_whatever_order_they_are_seen
         new.beat();
         old.beat();
         cluster.turn(&order.map(|at| [&old, &new][at]));
-        assert_eq!(cluster.standing("b"), Some((2, Liveness::Live)));
+        assert_eq!(cluster.presence("b"), Some((2, Liveness::Live)));
         assert_eq!(cluster.members().len(), 1);
     }
 }
@@ -283,7 +283,7 @@ fn who_says_goodbye_has_left_and_speaks_of_nothing() {
     b.fails("pay", 2, 8);
     for _ in 0..3 {
         assert_eq!(cluster.turn(&[b.beat()]), [""; 0]);
-        assert_eq!(cluster.standing("b"), Some((1, Liveness::Left)));
+        assert_eq!(cluster.presence("b"), Some((1, Liveness::Left)));
     }
 }
 

@@ -127,15 +127,15 @@ fn another_place_in_an_opening_is_no_mere_count() {
     let place = |phase, highest| {
         let probes = Probes { highest, ..Probes::default() };
         FailureDigest {
-            stay: Some(Stay { number: 3, phase, age: Duration::ZERO, probes }),
+            participation: Some(Participation { number: 3, phase, age: Duration::ZERO, probes }),
             ..digest("a", StateKind::Open, 1)
         }
     };
-    let standing =
-        FailureDigest { flags: Flags { standing: true, ..Flags::default() }, ..digest("a", StateKind::Open, 1) };
+    let tripped =
+        FailureDigest { flags: Flags { tripped: true, ..Flags::default() }, ..digest("a", StateKind::Open, 1) };
     let places =
         [digest("a", StateKind::Open, 1), place(Phase::Open, 0), place(Phase::HalfOpen, 0), place(Phase::HalfOpen, 1)];
-    for told in places.into_iter().chain([standing]) {
+    for told in places.into_iter().chain([tripped]) {
         publisher.recent.clear();
         publisher.want(&published([told]), at(10));
         assert_eq!(writes(&mut publisher, at(10)), ["a"]);

@@ -9,7 +9,7 @@ use super::cluster::{Agent, INTERVAL, digest, key, service};
 use super::fabric::Fabric;
 use super::hostile::Insider;
 use crate::core::breaker::state::StateKind;
-use crate::core::digest::{FailureDigest, HostStatus, Liveness, Phase, Stay, Urgency};
+use crate::core::digest::{FailureDigest, HostStatus, Liveness, Participation, Phase, Urgency};
 use crate::core::recovery::probes::Probes;
 use crate::mail::GossipNews;
 use crate::seal::Plane;
@@ -18,9 +18,13 @@ fn failing(sequence: u64) -> FailureDigest {
     FailureDigest { sequence, ..digest("payments", StateKind::Closed, 20, 12) }
 }
 
-fn opening(sequence: u64, number: u64) -> FailureDigest {
-    let stay = Stay { number, phase: Phase::Open, age: Duration::ZERO, probes: Probes::default() };
-    FailureDigest { sequence, stay: Some(stay), ..FailureDigest::of(service("payments"), StateKind::Open) }
+fn cluster_trip(sequence: u64, number: u64) -> FailureDigest {
+    let participation = Participation { number, phase: Phase::Open, age: Duration::ZERO, probes: Probes::default() };
+    FailureDigest {
+        sequence,
+        participation: Some(participation),
+        ..FailureDigest::of(service("payments"), StateKind::Open)
+    }
 }
 
 #[tokio::test(start_paused = true)]
@@ -36,10 +40,10 @@ async fn an_alert_is_heard_at_once_and_an_agent_at_rest_sends_none() {
         agent.now();
     }
     let pushed = Instant::now();
-    a.alert(Urgency::Opening, opening(7, 3));
+    a.alert(Urgency::Trip, cluster_trip(7, 3));
     for peer in [&mut b, &mut c] {
         let heard = peer.until(|seen| seen.heard("a", "payments")).await;
-        assert_eq!((heard.incarnation, heard.digest), (1, opening(7, 3)));
+        assert_eq!((heard.incarnation, heard.digest), (1, cluster_trip(7, 3)));
     }
     assert!(pushed.elapsed() <= Duration::from_millis(5), "{:?}", pushed.elapsed());
     assert_eq!(a.counted("gossip_alerts_sent"), 1);
@@ -52,7 +56,7 @@ async fn the_largest_digest_told_is_measured_on_both_planes() {
     let [a, mut b, c] = Agent::three(&fabric, Some(&key(1)));
     b.until(|seen| seen.live(["a", "c"])).await;
     tokio::time::sleep(Duration::from_secs(1)).await;
-    a.alert(Urgency::Opening, opening(7, 3));
+    a.alert(Urgency::Trip, cluster_trip(7, 3));
     b.until(|seen| seen.heard("a", "payments")).await;
     // To whom, host of one letter, incarnation and age; a name of eight letters; the digest with its stay.
     assert_eq!(a.counted("gossip_digest_bytes_max"), 1 + 2 + 1 + 1 + 9 + 33);
@@ -102,7 +106,7 @@ async fn recorded_alerts_do_nothing_when_they_are_played_again_now_or_to_the_nex
     b.until(|seen| seen.live(["a", "c"])).await;
     c.until(|seen| seen.live(["a", "b"])).await;
     let before = fabric.recorded_to(b.address).len();
-    a.alert(Urgency::Opening, opening(7, 3));
+    a.alert(Urgency::Trip, cluster_trip(7, 3));
     b.until(|seen| seen.heard("a", "payments")).await;
     let recorded = fabric.recorded_to(b.address).split_off(before);
     assert!(!recorded.is_empty());
@@ -132,7 +136,7 @@ async fn forged_cut_long_and_random_datagrams_do_nothing_and_get_no_answer() {
     let fabric = Fabric::default();
     fabric.record();
     let mut agents = Agent::given(&fabric, 2, Some(&key(1)));
-    agents[0].alert(Urgency::Opening, opening(7, 3));
+    agents[0].alert(Urgency::Trip, cluster_trip(7, 3));
     agents[1].until(|seen| seen.heard("h0", "payments")).await;
     let to = agents[1].address;
     let genuine = fabric.recorded_to(to).pop().unwrap();
@@ -157,7 +161,7 @@ async fn forged_cut_long_and_random_datagrams_do_nothing_and_get_no_answer() {
     assert_eq!(effects(&agents[1]), before);
     assert!(agents[1].counted("seal_received") >= 10_000);
     assert!(fabric.recorded_to("127.0.0.1:66".parse().unwrap()).is_empty(), "nothing answered");
-    agents[0].alert(Urgency::Opening, opening(8, 4));
+    agents[0].alert(Urgency::Trip, cluster_trip(8, 4));
     agents[1].until(|seen| seen.heard("h0", "payments").filter(|heard| heard.digest.sequence == 8)).await;
 }
 
@@ -170,7 +174,7 @@ async fn what_somebody_with_the_key_sends_that_is_no_alert_is_counted_and_nothin
         insider.send_on(Plane::Alert, &agents[1], message).await;
         assert_eq!(agents[1].counted("gossip_alerts_malformed"), malformed);
     }
-    agents[0].alert(Urgency::Opening, opening(8, 4));
+    agents[0].alert(Urgency::Trip, cluster_trip(8, 4));
     agents[1].until(|seen| seen.heard("h0", "payments")).await;
 }
 
@@ -183,14 +187,14 @@ async fn a_host_that_was_away_drops_what_came_meanwhile() {
     agents[1].until(|seen| (seen.members.len() == 1).then_some(())).await;
     tokio::time::sleep(Duration::from_secs(1)).await;
     fabric.local_override(to);
-    agents[0].alert(Urgency::Opening, opening(7, 3));
+    agents[0].alert(Urgency::Trip, cluster_trip(7, 3));
     tokio::time::sleep(Duration::from_millis(10)).await;
     assert!(fabric.release(to) > 0);
     tokio::time::advance(Duration::from_secs(30)).await;
     tokio::time::sleep(Duration::from_millis(200)).await;
     assert!(agents[1].now().heard("h0", "payments").is_none());
     assert_eq!(agents[1].counted("gossip_away_dropped"), 1);
-    agents[0].alert(Urgency::Opening, opening(8, 4));
+    agents[0].alert(Urgency::Trip, cluster_trip(8, 4));
     agents[1].until(|seen| seen.heard("h0", "payments").filter(|heard| heard.digest.sequence == 8)).await;
 }
 
@@ -202,7 +206,7 @@ async fn what_a_host_had_to_tell_when_it_was_away_for_three_seconds_is_told_and_
         let mut agents = Agent::given(&fabric, 2, Some(&key(1)));
         agents[0].until(|seen| (seen.members.len() == 1).then_some(())).await;
         tokio::time::sleep(Duration::from_secs(1)).await;
-        agents[0].alert(Urgency::Opening, opening(7, 3));
+        agents[0].alert(Urgency::Trip, cluster_trip(7, 3));
         tokio::time::advance(Duration::from_millis(away)).await;
         tokio::time::sleep(Duration::from_millis(200)).await;
         assert_eq!(["sent", "late"].map(|what| agents[0].counted(&format!("gossip_alerts_{what}"))), [sent, late]);

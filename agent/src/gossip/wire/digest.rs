@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::core::breaker::state::StateKind;
 use crate::core::calls::spans::{SPANS, Span, Spans};
-use crate::core::digest::{FailureDigest, Flags, Phase, RampStatus, Stay};
+use crate::core::digest::{FailureDigest, Flags, Participation, Phase, RampStatus};
 use crate::core::name::{HOST_ID_MAX, ServiceName};
 use crate::core::policy::Rate;
 use crate::core::recovery::probes::Probes;
@@ -40,7 +40,7 @@ pub(crate) struct WireDigest {
     flags: u8,
     /// Calls and failures of each span beyond those of the next shorter one.
     more: [(u32, u32); SPANS],
-    stay: Option<WireStay>,
+    participation: Option<WireParticipation>,
     /// [`TOLERATING`] or [`THAWED`]. Agents of 0.1.0 send the basis of their judgement here, which nothing uses.
     extension: Option<(u32, bool, u8)>,
     demand: u32,
@@ -56,7 +56,7 @@ struct WireRamp {
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
-struct WireStay {
+struct WireParticipation {
     number: u64,
     phase: WirePhase,
     age_ms: u64,
@@ -90,8 +90,19 @@ enum WirePhase {
 
 impl WireDigest {
     pub(crate) fn of(digest: &FailureDigest) -> Self {
-        let FailureDigest { sequence, state, age, total, failed, flags, spans, stay, demand, ramp, service: _ } =
-            digest;
+        let FailureDigest {
+            sequence,
+            state,
+            age,
+            total,
+            failed,
+            flags,
+            spans,
+            participation,
+            demand,
+            ramp,
+            service: _,
+        } = digest;
         Self {
             sequence: *sequence,
             state: (*state).into(),
@@ -100,7 +111,7 @@ impl WireDigest {
             failed: *failed,
             flags: bits(*flags),
             more: differences(spans),
-            stay: stay.as_ref().map(WireStay::of),
+            participation: participation.as_ref().map(WireParticipation::of),
             extension: flags.tolerating.then_some(TOLERATING).or(flags.thawed.then_some(THAWED)),
             demand: *demand,
             ramp: ramp.as_deref().map(|RampStatus { share, seen: Delays { delayed, failed }, baseline }| WireRamp {
@@ -114,7 +125,7 @@ impl WireDigest {
 
     /// Validates and decodes the failure digest.
     pub(crate) fn into_digest(self, service: ServiceName) -> Result<FailureDigest, Malformed> {
-        let Self { sequence, state, age_ms, total, failed, flags, more, stay, extension, demand, ramp } = self;
+        let Self { sequence, state, age_ms, total, failed, flags, more, participation, extension, demand, ramp } = self;
         if failed > total {
             return Err(Malformed);
         }
@@ -127,7 +138,7 @@ impl WireDigest {
             failed,
             flags: flags_of(flags, extension),
             spans: sums(more)?,
-            stay: stay.map(WireStay::into_stay),
+            participation: participation.map(WireParticipation::into_participation),
             demand,
             ramp: ramp.map(WireRamp::into_status).transpose()?.map(Box::new),
         })
@@ -142,17 +153,17 @@ impl WireRamp {
     }
 }
 
-impl WireStay {
-    fn of(stay: &Stay) -> Self {
-        let Stay { number, phase, age, probes } = *stay;
+impl WireParticipation {
+    fn of(participation: &Participation) -> Self {
+        let Participation { number, phase, age, probes } = *participation;
         let Probes { claimed, highest, failed, failures, good, fastest_us } = probes;
         Self { number, phase: phase.into(), age_ms: millis(age), claimed, highest, failed, failures, good, fastest_us }
     }
 
-    fn into_stay(self) -> Stay {
+    fn into_participation(self) -> Participation {
         let Self { number, phase, age_ms, claimed, highest, failed, failures, good, fastest_us } = self;
         let probes = Probes { claimed, highest, failed, failures, good, fastest_us };
-        Stay { number, phase: phase.into(), age: Duration::from_millis(age_ms), probes }
+        Participation { number, phase: phase.into(), age: Duration::from_millis(age_ms), probes }
     }
 }
 
@@ -224,10 +235,10 @@ pub(crate) fn is_valid_name(text: &str) -> bool {
 }
 
 fn bits(flags: Flags) -> u8 {
-    let Flags { standing, outlier, isolated, advisory, wanted, waiting, overdue, overloaded, tolerating: _, thawed: _ } =
+    let Flags { tripped, outlier, isolated, advisory, wanted, waiting, overdue, overloaded, tolerating: _, thawed: _ } =
         flags;
     (0..)
-        .zip([standing, outlier, isolated, advisory, wanted, waiting, overdue, overloaded])
+        .zip([tripped, outlier, isolated, advisory, wanted, waiting, overdue, overloaded])
         .map(|(bit, is_set)| u8::from(is_set) << bit)
         .sum()
 }
@@ -236,7 +247,7 @@ fn bits(flags: Flags) -> u8 {
 fn flags_of(bits: u8, extension: Option<(u32, bool, u8)>) -> Flags {
     let is_set = |bit: u8| bits & 1 << bit != 0;
     Flags {
-        standing: is_set(0),
+        tripped: is_set(0),
         outlier: is_set(1),
         isolated: is_set(2),
         advisory: is_set(3),

@@ -41,7 +41,7 @@ enum WireStage {
 
 impl WireDrill {
     pub(crate) fn of(status: &DrillStatus) -> Self {
-        let DrillCounts { calls, failed, refused, opened, back } = status.seen;
+        let DrillCounts { calls, failed, rejected, opened, back } = status.seen;
         let plan = |(plan, uid): &(DrillPlan, Option<u32>)| WirePlan {
             service: plan.service.for_peers().into_owned(),
             uid: *uid,
@@ -60,14 +60,14 @@ impl WireDrill {
                 DrillStage::Over => WireStage::Over,
                 DrillStage::Broken(why) => WireStage::Broken(why.chars().take(WHY_MAX).collect()),
             },
-            calls: [calls, failed, refused],
+            calls: [calls, failed, rejected],
             opened_ms: opened.map(millis),
             back_ms: back.map(millis),
         }
     }
 
     pub(crate) fn into_status(self) -> Result<DrillStatus, Malformed> {
-        let Self { number, plan, is_drilled, stage, calls: [calls, failed, refused], opened_ms, back_ms } = self;
+        let Self { number, plan, is_drilled, stage, calls: [calls, failed, rejected], opened_ms, back_ms } = self;
         let read = |WirePlan { service, uid, fail_ppm, delay_ms, lasting_ms, hosts }| {
             let (delay, lasting) = (Duration::from_millis(delay_ms), Duration::from_millis(lasting_ms));
             let fits = hosts.len() <= DRILLED_MAX && delay <= DELAY_MAX && lasting <= LASTING_MAX;
@@ -89,7 +89,7 @@ impl WireDrill {
             seen: DrillCounts {
                 calls,
                 failed,
-                refused,
+                rejected,
                 opened: opened_ms.map(Duration::from_millis),
                 back: back_ms.map(Duration::from_millis),
             },
@@ -118,7 +118,7 @@ mod tests {
             hosts: (0..DRILLED_MAX as u32).map(|host| u32::MAX - host).collect(),
         };
         let times = Some(Duration::from_millis(u64::MAX));
-        let seen = DrillCounts { calls: u64::MAX, failed: u64::MAX, refused: u64::MAX, opened: times, back: times };
+        let seen = DrillCounts { calls: u64::MAX, failed: u64::MAX, rejected: u64::MAX, opened: times, back: times };
         let broken = DrillStage::Broken("😀".repeat(WHY_MAX));
         for stage in [DrillStage::Failing, DrillStage::Recovering, DrillStage::Over, broken] {
             for plan in [None, Some((plan.clone(), Some(u32::MAX)))] {

@@ -16,7 +16,7 @@ pub(super) fn line(weight: u32, guidance: Option<&Guidance>) -> String {
         StateKind::ForcedOpen => "forced open",
         StateKind::Closed | StateKind::Ramping | StateKind::Disabled | StateKind::MetricsOnly => "refused",
     };
-    let Some(refusal) = &guidance.refusal else { return format!("down #{state}\n") };
+    let Some(refusal) = &guidance.rejection else { return format!("down #{state}\n") };
     // A newline in an operator's reason would end the reply.
     let reason: String =
         refusal.reason.chars().map(|c| if c.is_control() { ' ' } else { c }).take(REASON_MAX).collect();
@@ -35,10 +35,10 @@ mod tests {
 
     use super::*;
     use crate::core::policy::Rate;
-    use crate::core::proxy::ProxyRefusal;
+    use crate::core::proxy::ProxyRejection;
 
-    fn refused(state: StateKind, reason: &str, retry_after: Option<Duration>) -> String {
-        let refusal = Some(ProxyRefusal { reason: reason.to_owned(), retry_after });
+    fn rejected(state: StateKind, reason: &str, retry_after: Option<Duration>) -> String {
+        let rejection = Some(ProxyRejection { reason: reason.to_owned(), retry_after });
         line(
             0,
             Some(&Guidance {
@@ -49,18 +49,18 @@ mod tests {
                 spread: Rate::percent(0),
                 enforced: Rate::ALL,
                 is_limited: false,
-                refusal,
+                rejection,
             }),
         )
     }
 
     #[test]
     fn a_refusal_says_why_and_for_how_long_on_one_line() {
-        let open = refused(StateKind::Open, "10 failures in a row (limit 10)", Some(Duration::from_millis(11_001)));
+        let open = rejected(StateKind::Open, "10 failures in a row (limit 10)", Some(Duration::from_millis(11_001)));
         assert_eq!(open, "down #open: 10 failures in a row (limit 10), retry in 12s\n");
-        assert_eq!(refused(StateKind::HalfOpen, "3 probes out", None), "down #half-open: 3 probes out\n");
-        assert_eq!(refused(StateKind::ForcedOpen, "deploy\r\nup 100%", None), "down #forced open: deploy  up 100%\n");
-        assert_eq!(refused(StateKind::Open, &"ö".repeat(9_000), None).chars().count(), "down #open: \n".len() + 200);
+        assert_eq!(rejected(StateKind::HalfOpen, "3 probes out", None), "down #half-open: 3 probes out\n");
+        assert_eq!(rejected(StateKind::ForcedOpen, "deploy\r\nup 100%", None), "down #forced open: deploy  up 100%\n");
+        assert_eq!(rejected(StateKind::Open, &"ö".repeat(9_000), None).chars().count(), "down #open: \n".len() + 200);
     }
 
     #[test]
@@ -74,7 +74,7 @@ mod tests {
             spread: Rate::percent(0),
             enforced: Rate::ALL,
             is_limited: false,
-            refusal: None,
+            rejection: None,
         };
         assert_eq!(line(100, None), "up 100%\n");
         assert_eq!(line(1, Some(&guidance)), "up 1%\n");

@@ -66,7 +66,7 @@ pub(crate) async fn learn(door: ProxyDoor, proxy: ProxyId, driver: DriverHandle)
                     driver.send(proxy, ProxyMail::Applied).await;
                 }
                 if !now.own_errors.is_empty() {
-                    driver.send(proxy, ProxyMail::Refused(std::mem::take(&mut now.own_errors))).await;
+                    driver.send(proxy, ProxyMail::Rejected(std::mem::take(&mut now.own_errors))).await;
                 }
                 driver.counters.proxy_logs_dropped.add((now.servers.len() >= SERVICES_MAX).into());
                 before = Some(now);

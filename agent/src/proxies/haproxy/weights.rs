@@ -85,7 +85,7 @@ impl SentWeight {
 fn by_itself(now: Instant, guidance: &Guidance, last: Option<WeightStep>) -> (u32, Option<WeightStep>) {
     let (share, enforced) = (percent(guidance.share), percent(guidance.enforced));
     let spared = ALL - enforced;
-    let is_coming = match (guidance.state, &guidance.refusal) {
+    let is_coming = match (guidance.state, &guidance.rejection) {
         (StateKind::Open | StateKind::HalfOpen | StateKind::ForcedOpen, Some(_)) => return (share.min(spared), None),
         // There was no trip, so the weight does not start small.
         (StateKind::Closed | StateKind::Ramping, _) if guidance.is_limited => false,

@@ -41,7 +41,7 @@ pub(super) struct GatePublisher {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct Contents {
     /// For each name, the refused share in 256ths.
-    refused: BTreeMap<String, u16>,
+    rejected: BTreeMap<String, u16>,
     links: BTreeSet<String>,
 }
 
@@ -107,12 +107,12 @@ impl GatePublisher {
         let aliases = self.aliases.lock().unwrap_or_else(PoisonError::into_inner);
         let aliased = aliases.iter().filter_map(|(alias, service)| Some((alias.as_str(), gates.get(service)?)));
         let names = gates.iter().map(|(service, share)| (service.as_str(), share)).chain(aliased);
-        let refused: BTreeMap<String, u16> = names
+        let rejected: BTreeMap<String, u16> = names
             .filter(|(name, _)| is_safe_path(name))
-            .map(|(name, share)| (name.to_owned(), refused_parts(*share)))
+            .map(|(name, share)| (name.to_owned(), rejected_parts(*share)))
             .collect();
-        let seconds = [now, now + Duration::from_secs(1)].into_iter().filter(|_| !refused.is_empty());
-        Contents { links: seconds.flat_map(link_names).collect(), refused }
+        let seconds = [now, now + Duration::from_secs(1)].into_iter().filter(|_| !rejected.is_empty());
+        Contents { links: seconds.flat_map(link_names).collect(), rejected }
     }
 }
 
@@ -142,8 +142,9 @@ impl Contents {
             set_active(directory, false)?;
             return self.write(directory, Some(&Self::default()));
         };
-        for name in self.refused.keys().chain(before.refused.keys().filter(|name| !self.refused.contains_key(*name))) {
-            let (old, new) = (before.refused.get(name), self.refused.get(name));
+        for name in self.rejected.keys().chain(before.rejected.keys().filter(|name| !self.rejected.contains_key(*name)))
+        {
+            let (old, new) = (before.rejected.get(name), self.rejected.get(name));
             if old == new {
                 continue;
             }
@@ -158,8 +159,8 @@ impl Contents {
         self.links
             .difference(&before.links)
             .try_for_each(|name| os::unix::fs::symlink(SERVICES, directory.join(name)))?;
-        if self.refused.is_empty() != before.refused.is_empty() {
-            set_active(directory, !self.refused.is_empty())?;
+        if self.rejected.is_empty() != before.rejected.is_empty() {
+            set_active(directory, !self.rejected.is_empty())?;
         }
         before.links.difference(&self.links).try_for_each(|name| fs::remove_file(directory.join(name)))
     }
@@ -190,7 +191,7 @@ fn is_safe_path(name: &str) -> bool {
 }
 
 /// Converts an allowed share to refused 256ths. Any share above zero lets some calls pass.
-fn refused_parts(allowed: Rate) -> u16 {
+fn rejected_parts(allowed: Rate) -> u16 {
     u16::try_from(allowed.rest().ppm() * u32::from(PARTS) / Rate::ALL.ppm()).unwrap_or(PARTS)
 }
 

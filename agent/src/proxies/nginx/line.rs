@@ -17,7 +17,7 @@ use crate::core::name::ServiceName;
 use crate::core::proxy::{Target, WatchedCall};
 use crate::mail::{PermittedCall, ProxiedCalls};
 use crate::proxies::attempt::Attempt;
-use crate::proxies::log_batch::{LogEntry, REFUSAL_UPSTREAM, report, unescaped};
+use crate::proxies::log_batch::{LogEntry, REJECTION_UPSTREAM, report, unescaped};
 use crate::proxies::uploads::is_grpc_upload;
 
 /// The `$upstream_…` variables of a request, or one group of them.
@@ -62,12 +62,12 @@ pub fn read(datagram: &str, mut on_alias: impl FnMut(&str, &ServiceName)) -> Opt
     let mut calls = std::iter::from_fn(|| parts.next().zip(parts.next())).peekable();
     while let Some((service, detail)) = calls.next() {
         let (Some(service), Some((watch, earlier))) = (service_of(service), detail.split_once('/')) else { continue };
-        if earlier == REFUSED && addresses.split(GROUPS).any(is_refusal) {
+        if earlier == REJECTED && addresses.split(GROUPS).any(is_rejection) {
             entries.push(LogEntry::Gated(Some(service)));
             continue;
         }
         // The cache has served a refused call, or a later `if` has undone the refusal.
-        let earlier = if earlier == REFUSED { "" } else { earlier };
+        let earlier = if earlier == REJECTED { "" } else { earlier };
         // If the next location began with the same groups, this one did not proxy.
         let has_proxied =
             calls.peek().and_then(|(_, next)| next.split_once('/')).is_none_or(|(_, next)| next != earlier);
@@ -86,8 +86,8 @@ pub fn read(datagram: &str, mut on_alias: impl FnMut(&str, &ServiceName)) -> Opt
 }
 
 /// With a `proxy_bind` of the site's own, a rejected call fails in `bind()`, before nginx has recorded the address.
-fn is_refusal(addresses: &str) -> bool {
-    addresses.is_empty() || addresses.contains(REFUSAL_UPSTREAM)
+fn is_rejection(addresses: &str) -> bool {
+    addresses.is_empty() || addresses.contains(REJECTION_UPSTREAM)
 }
 
 /// Reads `STATUS/BYTES OF A GRPC REQUEST`, which earlier configurations lack. nginx logs 499 only for a complete request,
@@ -143,7 +143,7 @@ impl<'a> Upstreams<'a> {
         let times = each(self.header_times).map(seconds).zip(each(self.response_times).map(seconds));
         let last = each(self.statuses).count() - 1;
         let attempts = each(self.addresses).zip(each(self.statuses)).zip(times).enumerate();
-        attempts.filter(|(_, ((address, _), _))| !address.contains(REFUSAL_UPSTREAM)).map(move |attempt| {
+        attempts.filter(|(_, ((address, _), _))| !address.contains(REJECTION_UPSTREAM)).map(move |attempt| {
             let (index, ((address, status), (header, whole))) = attempt;
             let grpc = self.grpc_status.trim_matches('-').parse().ok().filter(|_| index == last);
             let attempt = match (grpc, status.parse().ok()) {
@@ -183,7 +183,7 @@ const ESCAPED_TAB: &str = "\\x09";
 const STREAM: &str = "stream";
 
 /// The value of `$breaker_before` for a request whose gate was closed.
-const REFUSED: &str = "refused";
+const REJECTED: &str = "refused";
 
 /// A response that lasts this long after its header is a stream.
 const STREAM_MIN: Duration = Duration::from_secs(1);

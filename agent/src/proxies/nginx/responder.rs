@@ -26,7 +26,7 @@ use tokio::time::{sleep, timeout};
 
 use super::gates::{create_directory, unless};
 use crate::checks::children::Child;
-use crate::proxies::log_batch::REFUSAL_UPSTREAM;
+use crate::proxies::log_batch::REJECTION_UPSTREAM;
 
 /// The subcommand of `breakerd` that calls [`run`].
 pub const SUBCOMMAND: &str = "respond-to-nginx";
@@ -48,7 +48,7 @@ pub(super) async fn supervise(directory: &Path) {
 
 /// Returns `Ok` when the socket has been deleted.
 async fn run_child(directory: &Path) -> io::Result<()> {
-    let path = directory.join(REFUSAL_UPSTREAM);
+    let path = directory.join(REJECTION_UPSTREAM);
     create_directory(directory)?;
     unless(ErrorKind::NotFound, fs::remove_file(&path))?;
     let listener = net::UnixListener::bind(&path)?;

@@ -116,7 +116,7 @@ impl<'a> Run<'a> {
             }
             match pool.decide(now_ms, self.breaker.may_limit()) {
                 Some((index, true)) => self.send(now_ms, index),
-                Some((index, false)) => self.refuse(now_ms, index),
+                Some((index, false)) => self.reject(now_ms, index),
                 None => return,
             }
         }
@@ -125,14 +125,14 @@ impl<'a> Run<'a> {
     fn send(&mut self, now_ms: u64, index: usize) {
         let answer = self.breaker.begin(MonoTime::from_millis(now_ms));
         self.follow_state();
-        let Some(permit) = answer else { return self.refuse(now_ms, index) };
+        let Some(permit) = answer else { return self.reject(now_ms, index) };
         self.in_flight.push(Reverse((now_ms + self.took_ms(index).min(self.timeout_ms), index, permit)));
         if let Some(pool) = &mut self.pool {
             pool.begin(now_ms);
         }
     }
 
-    fn refuse(&mut self, now_ms: u64, index: usize) {
+    fn reject(&mut self, now_ms: u64, index: usize) {
         let saved_ms = self.took_ms(index).saturating_sub(now_ms - self.began_ms(index));
         let refused = match self.scored.scores[index] {
             Score::Good => Tally { lost: 1, ..Tally::default() },
@@ -171,7 +171,7 @@ impl<'a> Run<'a> {
         } else if self.trip.is_none() {
             self.tally.trips += 1;
             self.trip = Some(Tally::default());
-            self.breaker.add_refused(self.probe_shift);
+            self.breaker.add_rejected(self.probe_shift);
         }
     }
 

@@ -10,7 +10,7 @@ use serde::Serialize;
 use super::run::{Run, Tally};
 use super::score::ScoredCalls;
 use crate::config::Config;
-use crate::core::breaker::REFUSALS_PER_PROBE;
+use crate::core::breaker::REJECTIONS_PER_PROBE;
 
 /// What a policy would have done, on average.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize)]
@@ -154,7 +154,7 @@ fn draws_for(branched_calls: usize, samples: usize) -> usize {
 const LOST_WEIGHT: u64 = 2;
 
 /// The calls from one early probe to the next.
-const PROBE_SHIFTS: usize = REFUSALS_PER_PROBE as usize + 1;
+const PROBE_SHIFTS: usize = REJECTIONS_PER_PROBE as usize + 1;
 
 /// Each shift four times, which resolves a difference of a tenth after a single short outage.
 const DRAWS_MAX: usize = 4 * PROBE_SHIFTS;

@@ -30,8 +30,17 @@ pub(super) struct SavedOutageStats {
 
 impl SavedOutageStats {
     pub(super) fn of(stats: OutageStats) -> Self {
-        let OutageStats { entered, refused, recovered, recovering, prevented_ppm, trips, fallbacks, estimated, .. } =
-            stats;
+        let OutageStats {
+            entered,
+            rejected: refused,
+            recovered,
+            recovering,
+            prevented_ppm,
+            trips,
+            fallbacks,
+            estimated,
+            ..
+        } = stats;
         let unenforced = [stats.unenforced, stats.unenforced_failed, stats.unenforced_failed_us];
         let prevented_time = [stats.timed_prevented_ppm, stats.prevented_us];
         Self {
@@ -54,7 +63,7 @@ impl SavedOutageStats {
         let [timed_prevented_ppm, prevented_us] = self.prevented_time;
         OutageStats {
             entered,
-            refused,
+            rejected: refused,
             recovered,
             recovering,
             prevented_ppm,

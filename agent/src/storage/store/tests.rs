@@ -40,7 +40,7 @@ fn kept(state: SnapshotState) -> Snapshot {
         service: ServiceName::parse("pay/a").unwrap(),
         state,
         reason: Some("10 failures in a row".into()),
-        openings: 3,
+        trips: 3,
         row: 2,
         window: Counts { total: 9, failed: 2, slow: 1, timeouts: 1, host_faults: 0, timed: 8, duration_us: 800 },
         totals: Totals {

@@ -60,7 +60,7 @@ impl StatusView {
     }
 
     /// Returns the nearest ancestor that refuses calls, unless the service has its own override.
-    pub(crate) fn refusing_above(&self, service: &ServiceStatus) -> Option<&ServiceStatus> {
+    pub(crate) fn rejecting_above(&self, service: &ServiceStatus) -> Option<&ServiceStatus> {
         if matches!(service.state, State::Disabled | State::MetricsOnly | State::ForcedOpen) {
             return None;
         }

@@ -17,7 +17,7 @@ use super::text::{brief, count, state};
 /// Returns the cluster's opening and judgement as titled facts.
 pub(crate) fn facts(service: &Summary<'_>) -> Vec<(&'static str, String)> {
     let Some(cluster) = &service.status.cluster else { return Vec::new() };
-    let opening = cluster.opening.as_ref().map(|opening| ("trip", stay(opening)));
+    let opening = cluster.opening.as_ref().map(|opening| ("trip", participation(opening)));
     // The judgement is about a new trip, so it would mislead for a service that is down or overridden.
     let can_trip =
         matches!(service.status.state, State::Closed | State::Ramping) && service.open_elsewhere_ms().is_none();
@@ -34,7 +34,7 @@ pub(crate) fn facts(service: &Summary<'_>) -> Vec<(&'static str, String)> {
 }
 
 /// The evidence of a refusal by the cluster: whose it is, and what was judged. Nothing where the reason says it all.
-pub(crate) fn of_refusal(rejection: &Rejection) -> Option<String> {
+pub(crate) fn of_rejection(rejection: &Rejection) -> Option<String> {
     let whose = match rejection.evidence {
         Evidence::Own | Evidence::Operator => return None,
         Evidence::Cluster => "calls on this host and its peers",
@@ -97,7 +97,7 @@ pub(crate) fn span_shown(service: &ServiceStatus) -> String {
     SPANS_MS.get(judged_span(service)).copied().map_or_else(String::new, span_text)
 }
 
-fn stay(opening: &OpeningStatus) -> String {
+fn participation(opening: &OpeningStatus) -> String {
     let phase = match opening.phase {
         Phase::Open => "open",
         Phase::HalfOpen => "half-open",

@@ -19,7 +19,7 @@ pub(crate) enum Exit {
     /// 2: the arguments are wrong, by our reading or the agent's.
     Usage,
     /// 10: `check`: the call may not go ahead.
-    Refused,
+    Rejected,
     /// 11: the agent knows no such service.
     UnknownService,
     /// 12: no agent answers in time.
@@ -29,7 +29,7 @@ pub(crate) enum Exit {
     /// 14: no such permit: never granted to this user, already used, or its lease has run out.
     UnknownPermit,
     /// 75: `run`: the call may not go ahead, and the command was not run.
-    RunRefused,
+    RunRejected,
     /// 126: `run`: the command was found but cannot be started.
     CannotStart,
     /// 127: `run`: there is no such command.
@@ -61,12 +61,12 @@ impl Exit {
             Self::Ok => 0,
             Self::Other => 1,
             Self::Usage => 2,
-            Self::Refused => 10,
+            Self::Rejected => 10,
             Self::UnknownService => 11,
             Self::NoAgent => 12,
             Self::NotPermitted => 13,
             Self::UnknownPermit => 14,
-            Self::RunRefused => 75,
+            Self::RunRejected => 75,
             Self::CannotStart => 126,
             Self::NoSuchCommand => 127,
             Self::Command(code) => code,

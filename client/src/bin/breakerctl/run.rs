@@ -40,7 +40,7 @@ struct CommandResult {
 pub(crate) async fn run(cli: &Cli, run: &Run, output: &Output) -> Result<Exit, CliError> {
     let client = verbs::client(cli).with_wait(run.wait.unwrap_or_default());
     match acquire(&client, run, output).await {
-        Err(rejected) => Ok(refused(&client, run, &rejected, output).await),
+        Err(rejected) => Ok(handle_rejection(&client, run, &rejected, output).await),
         Ok(permit) => match permit.standing() {
             // An invalid name would never be guarded, so report the mistake instead of failing open.
             Standing::Unguarded(AskError::Failed(failure)) if failure.code == FailureCode::InvalidName => {
@@ -68,14 +68,14 @@ async fn acquire<'c>(client: &'c Client, run: &Run, output: &Output) -> Result<P
     answer
 }
 
-async fn refused(client: &Client, run: &Run, rejected: &Rejected, output: &Output) -> Exit {
+async fn handle_rejection(client: &Client, run: &Run, rejected: &Rejected, output: &Output) -> Exit {
     let why = rejected
         .rejection()
         .map_or_else(|| rejected.to_string(), |rejection| view::rejection_sentence(&run.service, rejection));
     let exit = match &run.fallback {
         None => {
             output.note(&format!("rejected: {why}"));
-            Exit::RunRefused
+            Exit::RunRejected
         }
         Some(fallback) => {
             output.note(&format!("rejected: {why}; running the fallback"));

@@ -136,7 +136,7 @@ fn services(seen: &StatusView, listed: &[&ServiceStatus]) -> Table {
     ];
     let mut table = Table::new(columns, "WHY");
     for service in listed {
-        let above = seen.refusing_above(service);
+        let above = seen.rejecting_above(service);
         let retry = service.retry_after_ms.or_else(|| above?.retry_after_ms);
         let summary = seen.summary(service);
         let (failed_ppm, calls) = summary.failure_rate();
@@ -174,13 +174,13 @@ pub(crate) fn why(seen: &StatusView, service: &ServiceStatus) -> String {
         summary.progress(),
         summary.enforcement().filter(|_| !summary.is_restricting()),
         summary.drill.map(|_| "drill running".to_owned()),
-        seen.refusing_above(service)
+        seen.rejecting_above(service)
             .filter(|above| {
                 above.state == State::ForcedOpen || summary.health.is_none() || seen.status.verdicts.is_none()
             })
             .map(details::above),
         seen.warning(&service.service),
-        summary.is_hearsay().then(|| "reported by peers".to_owned()),
+        summary.is_on_peer_reports().then(|| "reported by peers".to_owned()),
         reason,
         seen.status
             .rate_limits_of(&service.service)

@@ -86,7 +86,7 @@ fn headline(summary: &Summary<'_>) -> String {
 fn breaker(summary: &Summary<'_>) -> impl Iterator<Item = (&'static str, String)> {
     let service = summary.status;
     let is_told = summary.health.is_some() && summary.counted_under().is_none();
-    let source = if summary.is_hearsay() { ", on peer reports alone" } else { "" };
+    let source = if summary.is_on_peer_reports() { ", on peer reports alone" } else { "" };
     let state =
         is_told.then(|| ("breaker", format!("{} for {}{source}", state(service.state), brief(service.since_ms))));
     let reason = match &service.operator {

@@ -206,9 +206,9 @@ async fn check(client: &Client, service: &str, output: &Output) -> Result<Exit, 
             Exit::Ok
         }
         Err(rejected) => {
-            let document = AnswerDocument::refused(service, &rejected, details.services.first());
-            output.answer(|screen| view::refused(service, &rejected, screen), &document)?;
-            Exit::Refused
+            let document = AnswerDocument::rejected(service, &rejected, details.services.first());
+            output.answer(|screen| view::rejected(service, &rejected, screen), &document)?;
+            Exit::Rejected
         }
     };
     note_unknown(service, &details, output);

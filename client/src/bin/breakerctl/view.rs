@@ -34,9 +34,9 @@ pub(crate) fn granted(service: &str, permit: &Permit) -> String {
 }
 
 /// The answer to `check` when the call may not go ahead: why, and where the cluster says so, on what evidence.
-pub(crate) fn refused(service: &str, rejection: &Rejection, screen: Screen) -> String {
+pub(crate) fn rejected(service: &str, rejection: &Rejection, screen: Screen) -> String {
     let why = screen.sentence(&format!("rejected: {}", rejection_sentence(service, rejection)));
-    let evidence = evidence::of_refusal(rejection);
+    let evidence = evidence::of_rejection(rejection);
     why + &evidence.map(|evidence| screen.fact("evidence", &evidence)).unwrap_or_default()
 }
 

@@ -30,7 +30,7 @@ pub(super) async fn ask<'s>(
 ) -> AcquireResult<'s> {
     let answer = exchange_until_free(client, entry, options, pick, inner, worker).await;
     if let Some(word) = unconfirmed(client, entry, &answer) {
-        return Err(entry.refuse_without_permit(word).unconfirmed());
+        return Err(entry.reject_without_permit(word).unconfirmed());
     }
     conclude(client, entry, answer, worker).inspect_err(|_| client.tally().rejected.one())
 }
@@ -77,7 +77,7 @@ fn conclude<'s>(
             Ok(permit)
         }
         Ok(Err(rejected)) => {
-            entry.last_rejection().refused(Instant::now(), rejected.clone());
+            entry.last_rejection().record_rejection(Instant::now(), rejected.clone());
             Err(rejected)
         }
         Err(why) => without_answer(client, entry, why, worker),
@@ -95,7 +95,7 @@ fn without_answer<'s>(
     if is_loss(&why) {
         client.alarm().ring(now, &why);
     }
-    let local = match client.on_agent_loss().refuses(now, &why, entry.last_rejection()) {
+    let local = match client.on_agent_loss().rejects(now, &why, entry.last_rejection()) {
         Some(rejected) => Err(rejected),
         None if is_loss(&why) => match worker.map_or(Ok(()), Worker::claim_slot) {
             Ok(()) => client.acquire_locally(entry),

@@ -61,7 +61,7 @@ impl<'s> Acquire<'s> {
         };
         match decision {
             PageDecision::Go(pass) => Ok(Ok(Permit::passed(entry, pass))),
-            PageDecision::Refuse { word, until } => Ok(Err(Rejected::by_page(word, until))),
+            PageDecision::Reject { word, until } => Ok(Err(Rejected::by_page(word, until))),
             PageDecision::Ask(pick) => Err(pick),
         }
     }

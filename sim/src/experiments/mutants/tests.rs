@@ -1,6 +1,6 @@
 //! Mutation tests with a function as the runner: nothing is simulated.
 
-use breaker_agent::core::guards::Guards;
+use breaker_agent::core::switches::RuleSwitches;
 
 use super::*;
 use crate::experiments::sweep::tests::{broken, jobs, measured};
@@ -21,8 +21,8 @@ fn every_bait_is_a_good_request() {
             let mut request = with(bait, 3);
             request.sets.push(format!("guards.{guard}=off").parse().unwrap());
             let mut run = request.run().unwrap_or_else(|error| panic!("{request}: {error}"));
-            assert!(!std::mem::replace(run.scenario.guards.named(guard).unwrap(), true));
-            assert_eq!(run.scenario.guards, Guards::ON);
+            assert!(!std::mem::replace(run.scenario.switches.named(guard).unwrap(), true));
+            assert_eq!(run.scenario.switches, RuleSwitches::ON);
         }
     }
 }

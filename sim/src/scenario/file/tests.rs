@@ -13,7 +13,7 @@ mod values;
 
 use super::{Changes, File, Set};
 use crate::plan::{Fault, FaultKind, Scenario};
-use breaker_agent::core::guards::Guards;
+use breaker_agent::core::switches::RuleSwitches;
 
 /// A scenario of four hosts and two services, with more lines below.
 fn around(lines: &str) -> String {
@@ -67,6 +67,6 @@ fn at_size(text: &str, hosts: usize) -> Result<Scenario, String> {
 #[test]
 fn a_guard_that_agents_have_no_more_is_named_and_changes_nothing() {
     let scenario = good(&around("guards: {hearsay: off, quorum: off}\n"));
-    assert_eq!(scenario.gone_guards, ["hearsay"]);
-    assert_eq!(scenario.guards, Guards { quorum: false, ..Guards::ON });
+    assert_eq!(scenario.retired_rules, ["hearsay"]);
+    assert_eq!(scenario.switches, RuleSwitches { quorum: false, ..RuleSwitches::ON });
 }

@@ -11,7 +11,7 @@ use std::time::Duration;
 use breaker_agent::config::yaml::error::Findings;
 use breaker_agent::config::yaml::section::{Found, Section};
 use breaker_agent::config::yaml::tree::{Node, Value, quoted};
-use breaker_agent::core::guards::Guards;
+use breaker_agent::core::switches::RuleSwitches;
 
 use super::hosts::{Endpoints, REST, host_number};
 use super::scalar::{count, duration, plain_duration, required, share, switch, word};
@@ -31,7 +31,7 @@ pub(super) fn scenario(tree: &Node, changes: &Changes, findings: &mut Findings) 
     let link = top.found("link").map_or(Some((LINK, Topology::default())), |found| link(&found, findings));
     let agent = top.found("agent").map(|found| agent::agent(&found, findings)).unwrap_or_default();
     let expect = top.found("expect").map(|found| expect::expect(&found, findings)).unwrap_or_default();
-    let (guards, gone_guards) = top.found("guards").map(|found| guards(&found, findings)).unwrap_or_default();
+    let (switches, retired_rules) = top.found("guards").map(|found| switches(&found, findings)).unwrap_or_default();
     let ((written_pools, zones), (link, mut topology)) = (zones?, link?);
     if let Some(found) = top.found("pools") {
         topology.pools = pools::with_hosts(&found, &written_pools, &zones, findings);
@@ -44,8 +44,8 @@ pub(super) fn scenario(tree: &Node, changes: &Changes, findings: &mut Findings) 
         topology,
         agent,
         expect,
-        guards,
-        gone_guards,
+        switches,
+        retired_rules,
         ..Scenario::empty()
     };
     let places = services_and_callers(&top, &mut scenario, findings);
@@ -266,18 +266,18 @@ fn latency(found: &Found<'_>, findings: &mut Findings) -> Option<(Duration, Dura
 }
 
 /// Returns the enabled guards, and any obsolete ones that the scenario names.
-fn guards(found: &Found<'_>, findings: &mut Findings) -> (Guards, Vec<&'static str>) {
-    let mut guards = Guards::ON;
-    let known: Vec<&'static str> = Guards::NAMES.iter().copied().chain(GONE).collect();
+fn switches(found: &Found<'_>, findings: &mut Findings) -> (RuleSwitches, Vec<&'static str>) {
+    let mut switches = RuleSwitches::ON;
+    let known: Vec<&'static str> = RuleSwitches::NAMES.iter().copied().chain(GONE).collect();
     let section = found.section(&known, findings);
     for name in known {
         let Some(found) = section.found(name) else { continue };
         let is_on = switch(&found, findings);
-        if let (Some(is_on), Some(guard)) = (is_on, guards.named(name)) {
+        if let (Some(is_on), Some(guard)) = (is_on, switches.named(name)) {
             *guard = is_on;
         }
     }
-    (guards, GONE.into_iter().filter(|name| section.found(name).is_some()).collect())
+    (switches, GONE.into_iter().filter(|name| section.found(name).is_some()).collect())
 }
 
 /// Scenarios written for agents that had these guards still run.

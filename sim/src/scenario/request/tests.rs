@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use breaker_agent::core::guards::Guards;
 use breaker_agent::core::name::ServiceName;
 use breaker_agent::core::policy::RampPlan;
+use breaker_agent::core::switches::RuleSwitches;
 
 use super::*;
 
@@ -135,9 +135,9 @@ fn what_turmoil_cannot_do_is_refused() {
 #[test]
 fn guards_are_switched_by_name_and_change_nothing_else() {
     let run = with(request("outage"), &["guards.quorum=off", "guards.silence=on"]).run().unwrap();
-    assert_eq!(run.scenario.guards, Guards { quorum: false, ..Guards::ON });
+    assert_eq!(run.scenario.switches, RuleSwitches { quorum: false, ..RuleSwitches::ON });
     let whole = request("outage").run().unwrap().scenario;
-    assert_eq!(Scenario { guards: Guards::ON, ..run.scenario }, whole);
+    assert_eq!(Scenario { switches: RuleSwitches::ON, ..run.scenario }, whole);
     for (wrong, expected) in [("guards.quorum=no", "on or off"), ("guards.luck=off", "unknown key")] {
         let error = said(&with(request("outage"), &[wrong]));
         assert!(error.contains(expected), "{error}");

@@ -166,7 +166,7 @@ impl BatchedCall<'_> {
             CallResult::NotFound => format!("ignored\t{took}\t{NOT_FOUND}"),
             CallResult::Late => format!("timeout\t{took}"),
             CallResult::Left { .. } => format!("abandoned\t{took}"),
-            CallResult::Refused | CallResult::Quiet { .. } => format!("cancelled\t{took}"),
+            CallResult::Rejected | CallResult::Quiet { .. } => format!("cancelled\t{took}"),
         };
         if let Some(tally) = batches.lock().get_mut(service) {
             tally.in_flight -= 1;

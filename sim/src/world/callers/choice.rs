@@ -45,7 +45,7 @@ impl Applications {
     ) -> io::Result<(CallResult, bool)> {
         let (guarded, first) = (self.destination(choice.service.path())?, self.destination(instances[0])?);
         if !self.take_worker(request, guarded.name, first).await {
-            return Ok((CallResult::Refused, false));
+            return Ok((CallResult::Rejected, false));
         }
         let names: Vec<_> = instances.iter().map(|path| &path[guarded.name.len() + 1..]).collect();
         let offer = Offer { instances: &names, order: choice.order, caller: choice.caller };
@@ -74,8 +74,8 @@ impl Applications {
         rejected: &Rejected,
     ) -> (CallResult, bool) {
         self.record_limit(request, first, rejected);
-        request.reserves.inspect(|reserves| reserves.release(guarded.name, CallResult::Refused, Instant::now()));
-        self.world.refused(&self.world.attribute(asked, first.service));
-        (CallResult::Refused, false)
+        request.reserves.inspect(|reserves| reserves.release(guarded.name, CallResult::Rejected, Instant::now()));
+        self.world.rejected(&self.world.attribute(asked, first.service));
+        (CallResult::Rejected, false)
     }
 }

@@ -60,7 +60,7 @@ impl Applications {
         let _turn = OptionFuture::from(turn).await;
         let (guarded, first) = (self.destination(choice.service.path())?, self.destination(instances[0])?);
         if !self.take_worker(request, guarded.name, first).await {
-            return Ok((CallResult::Refused, false));
+            return Ok((CallResult::Rejected, false));
         }
         let asked = self.world.ask(self.host, guarded.service);
         let permit = match choice.service.acquire_with(self.options(request, guarded)).await {

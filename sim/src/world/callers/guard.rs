@@ -96,7 +96,7 @@ impl Applications {
             CallResult::Throttled(_) => (Reported::Failed, Some(Ending::Throttled)),
             CallResult::Late => (Reported::Failed, Some(Ending::Timeout)),
             CallResult::Left { is_overdue: true } => (Reported::Abandoned, Some(Ending::Timeout)),
-            CallResult::Refused | CallResult::Left { .. } | CallResult::Quiet { .. } => (Reported::Cancelled, None),
+            CallResult::Rejected | CallResult::Left { .. } | CallResult::Quiet { .. } => (Reported::Cancelled, None),
         };
         self.world.reported(self.host, service, reported);
         if let CallResult::Throttled(Some(wait)) = came {
@@ -140,7 +140,7 @@ pub(super) fn report_of(came: CallResult, kind: impl FnOnce(&str) -> String) -> 
         }
         CallResult::NotFound => CallReport { kind: Some(NOT_FOUND.to_owned()), ..CallReport::of(Outcome::Ignored) },
         CallResult::Late => CallReport::of(Outcome::Timeout),
-        CallResult::Refused | CallResult::Quiet { .. } => CallReport::of(Outcome::Cancelled),
+        CallResult::Rejected | CallResult::Quiet { .. } => CallReport::of(Outcome::Cancelled),
         // The library decides whether a dropped permit is cancelled or abandoned.
         CallResult::Left { .. } => return None,
     })

@@ -94,7 +94,7 @@ impl Unfinished<'_> {
 impl Drop for Unfinished<'_> {
     fn drop(&mut self) {
         let Attempts { applications, request, guarded, .. } = self.of;
-        request.reserves.inspect(|reserves| reserves.release(guarded.name, CallResult::Refused, Instant::now()));
+        request.reserves.inspect(|reserves| reserves.release(guarded.name, CallResult::Rejected, Instant::now()));
         if let Some((instance, from)) = self.sent {
             applications.world.lost_race(applications.host, instance, from);
         }

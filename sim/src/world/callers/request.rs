@@ -56,10 +56,10 @@ impl Applications {
         let asked = self.world.ask(self.host, request.first.service);
         let Some(pass) = self.acquire(request, request.first, rng).await else {
             for _ in 0..request.callers.pattern.fan_out {
-                self.world.refused(&asked);
+                self.world.rejected(&asked);
             }
-            self.skip(request, request.callers.pattern.in_turn, CallResult::Refused);
-            return Ok(CallResult::Refused);
+            self.skip(request, request.callers.pattern.in_turn, CallResult::Rejected);
+            return Ok(CallResult::Rejected);
         };
         self.world.permitted(&asked, pass.permit().map(Permit::standing));
         sleep(delay).await;
@@ -126,7 +126,7 @@ impl Applications {
         self.world.keep_listed(&mut instances);
         let mut came = self.with_retries(request, &mut instances, rng).await?;
         for failover in &routing.failover {
-            if !(came.is_retriable() || came == CallResult::Refused) || request.cancelled.initialized() {
+            if !(came.is_retriable() || came == CallResult::Rejected) || request.cancelled.initialized() {
                 break;
             }
             instances = failover.iter().map(String::as_str).collect();
@@ -185,7 +185,7 @@ impl Applications {
                 return Ok(ended);
             }
         }
-        Ok((CallResult::Refused, false))
+        Ok((CallResult::Rejected, false))
     }
 
     /// Makes one attempt. Returns its result and whether the agent allows a retry, or `None` if it is rejected.
@@ -200,8 +200,8 @@ impl Applications {
         }
         let asked = self.world.ask(self.host, to.service);
         let Some(pass) = self.acquire(request, to, rng).await else {
-            request.reserves.inspect(|reserves| reserves.release(to.name, CallResult::Refused, Instant::now()));
-            self.world.refused(&asked);
+            request.reserves.inspect(|reserves| reserves.release(to.name, CallResult::Rejected, Instant::now()));
+            self.world.rejected(&asked);
             return Ok(None);
         };
         self.send(request, to.name, to, &asked, pass, rng).await.map(Some)
@@ -213,7 +213,7 @@ impl Applications {
             && !reserves.take(guarded).await
         {
             self.world.limited(self.host, to.service, "the pool is full");
-            self.world.refused(&self.world.ask(self.host, to.service));
+            self.world.rejected(&self.world.ask(self.host, to.service));
             return false;
         }
         true
@@ -269,7 +269,7 @@ impl CallResult {
             Self::Made(_) => Some(AttemptOutcome::Made),
             Self::Failed(_) | Self::Throttled(_) => Some(AttemptOutcome::Failed),
             Self::Late | Self::Left { is_overdue: true } => Some(AttemptOutcome::TimedOut),
-            Self::Refused | Self::NotFound | Self::Left { .. } | Self::Quiet { .. } => None,
+            Self::Rejected | Self::NotFound | Self::Left { .. } | Self::Quiet { .. } => None,
         }
     }
 

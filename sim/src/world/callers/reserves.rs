@@ -97,7 +97,7 @@ impl<'a> Reserves<'a> {
 
     pub(super) fn release(&self, service: &str, result: CallResult, began: Instant) {
         let ending = match result {
-            CallResult::Refused | CallResult::Quiet { .. } => None,
+            CallResult::Rejected | CallResult::Quiet { .. } => None,
             CallResult::Well | CallResult::NotFound => Some(Ending::Answer),
             _ => Some(Ending::Error),
         };

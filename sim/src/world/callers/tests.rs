@@ -124,7 +124,7 @@ async fn lived(run: &Run) -> (super::super::ledger::Bin, Vec<u64>, World) {
         sum.demand += bin.demand;
         sum.served += bin.served;
         sum.excused += bin.excused;
-        sum.refused += bin.refused;
+        sum.rejected += bin.rejected;
         sum.granted += bin.granted;
         sum.failed += bin.failed;
         sum.offered += bin.offered;
@@ -173,7 +173,7 @@ async fn whoever_knows_everything_calls_nothing_that_is_down() {
     let (sum, bit, _) =
         lived(&run(10.0, 2, vec![FaultKind::ServiceDown { service: "payments".to_owned(), mode: Down::Hang }])).await;
     assert_eq!((sum.granted, sum.served, bit[0]), (0, 0, 0));
-    assert_eq!(sum.refused, sum.demand, "a refusal is honoured, not tried again");
+    assert_eq!(sum.rejected, sum.demand, "a refusal is honoured, not tried again");
 }
 
 #[tokio::test(start_paused = true)]
@@ -192,7 +192,7 @@ async fn the_oracle_makes_no_call_that_a_fault_dooms() {
         (FaultKind::ServiceSlow { service: service(), by: Duration::from_millis(100) }, false),
     ] {
         let (sum, _, world) = lived(&run(1.0, 0, vec![fault.clone()])).await;
-        assert_eq!(sum.refused, if is_doomed { sum.demand } else { 0 }, "{fault:?}");
+        assert_eq!(sum.rejected, if is_doomed { sum.demand } else { 0 }, "{fault:?}");
         assert_eq!(world.lock().facts.ledger.needless, 0.0, "{fault:?}");
     }
 }

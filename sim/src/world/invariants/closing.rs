@@ -125,7 +125,7 @@ impl OpenDeadlines {
                 }
             }
             WorldEvent::Notice { host, path, notice: Notice::Cluster(ClusterNotice::Entered { .. }), before }
-                if before.refuses() =>
+                if before.rejects() =>
             {
                 let until = facts.agents.of(*host, *path).open_until;
                 self.opens(facts, at, *host, *path, until);
@@ -153,8 +153,8 @@ impl OpenDeadlines {
         if life.is != HostStatus::Up {
             return None;
         }
-        let in_opening = facts.agents.number(host, path).is_some();
-        let callers = facts.roster.callers(path).iter().filter(|(of, _)| in_opening || **of == host);
+        let in_cluster_trip = facts.agents.number(host, path).is_some();
+        let callers = facts.roster.callers(path).iter().filter(|(of, _)| in_cluster_trip || **of == host);
         let rate: f64 = callers
             .filter(|(of, _)| facts.truth.is_live(**of))
             .map(|(of, _)| facts.roster.patient_rate(*of, path))

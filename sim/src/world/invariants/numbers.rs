@@ -75,10 +75,10 @@ impl Invariant for Rising {
                 None
             }
             WorldEvent::Report { host, peer_report } => {
-                let stay = peer_report.digest.stay?;
+                let participation = peer_report.digest.participation?;
                 let path = facts.roster.find(peer_report.digest.service.as_str())?;
                 let known = self.known.entry((*host, path)).or_default();
-                known.heard = known.heard.max(stay.number);
+                known.heard = known.heard.max(participation.number);
                 None
             }
             WorldEvent::HostChange { host, lives: HostChange::Started } => {

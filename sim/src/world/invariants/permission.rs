@@ -32,7 +32,7 @@ impl Invariant for OnlyClaimedProbes {
     }
 
     fn applies(&self, facts: &Facts, _: Duration, what: &WorldEvent<'_>) -> bool {
-        matches!(what, WorldEvent::Notice { host, path, .. } if facts.agents.refuses(*host, *path))
+        matches!(what, WorldEvent::Notice { host, path, .. } if facts.agents.rejects(*host, *path))
     }
 
     fn see(&mut self, facts: &Facts, _at: Duration, what: &WorldEvent<'_>) -> Option<String> {
@@ -45,7 +45,7 @@ impl Invariant for OnlyClaimedProbes {
             _ => return None,
         };
         let breaker = facts.agents.of(host, path);
-        let halfway = breaker.stay.is_some_and(|stay| stay.phase == Phase::HalfOpen);
+        let halfway = breaker.participation.is_some_and(|participation| participation.phase == Phase::HalfOpen);
         match breaker.state {
             StateKind::Open | StateKind::ForcedOpen => {
                 Some(format!("{} allowed a call while {}", breaker_label(facts, host, path), breaker.state.as_str()))

@@ -130,7 +130,7 @@ impl Invariant for InTime {
 
     fn applies(&self, facts: &Facts, _: Duration, what: &WorldEvent<'_>) -> bool {
         let WorldEvent::Notice { host, path, .. } = what else { return false };
-        facts.agents.of(*host, *path).stay.is_some_and(|stay| stay.phase == Phase::HalfOpen)
+        facts.agents.of(*host, *path).participation.is_some_and(|participation| participation.phase == Phase::HalfOpen)
             && facts.roster.lines_to(*host, *path).any(|line| !line.uses_workers)
     }
 
@@ -154,13 +154,15 @@ fn look(facts: &Facts, at: Duration, path: PathId, moved: &mut Duration) -> Opti
     let fit = |host: &usize| {
         facts.agents.host(*host).is_some_and(|it| it.isolated_since.is_none() && it.outlier_since.is_none())
     };
-    let halfway = |host: &usize| facts.agents.of(*host, path).stay.is_some_and(|stay| stay.phase == Phase::HalfOpen);
+    let halfway = |host: &usize| {
+        facts.agents.of(*host, path).participation.is_some_and(|participation| participation.phase == Phase::HalfOpen)
+    };
     let waits =
         |host: &usize| facts.roster.covers(path).iter().any(|it| facts.ledger.last(*host, *it).waits_until > Some(at));
     let is_limited =
         |host: &usize| facts.roster.covers(path).iter().any(|it| facts.ledger.last(*host, *it).limited >= Some(*moved));
     let is_below_open = |host: &usize| {
-        facts.roster.levels(path).iter().any(|level| *level != path && facts.agents.refuses(*host, *level))
+        facts.roster.levels(path).iter().any(|level| *level != path && facts.agents.rejects(*host, *level))
     };
     let may_probe =
         |host: &usize| fit(host) && halfway(host) && !waits(host) && !is_limited(host) && !is_below_open(host);

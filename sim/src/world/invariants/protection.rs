@@ -40,7 +40,7 @@ enum OutageProgress {
     /// Too few refuse.
     Awaited,
     /// 99 % refuse; `in_flight` calls were pending then.
-    Refused { at: Duration, in_flight: usize },
+    Rejected { at: Duration, in_flight: usize },
     /// The outage ended first. If the service hung, the `in_flight` calls fail afterwards.
     Over { at: Duration, in_flight: usize },
     /// Another fault interfered.
@@ -104,13 +104,13 @@ impl TotalOutage {
         let refuses = |host: &&usize| facts.is_protected(**host, self.service, self.from);
         let callers = facts.roster.callers(self.service);
         if callers.keys().filter(refuses).count() * 100 >= callers.len() * 99 {
-            self.end = OutageProgress::Refused { at, in_flight: facts.ledger.in_flight(self.service) };
+            self.end = OutageProgress::Rejected { at, in_flight: facts.ledger.in_flight(self.service) };
         }
     }
 
     fn broken(&self, facts: &Facts, now: Duration) -> Option<String> {
         let (until, in_flight) = match self.end {
-            OutageProgress::Refused { at, in_flight } | OutageProgress::Over { at, in_flight } => (at, in_flight),
+            OutageProgress::Rejected { at, in_flight } | OutageProgress::Over { at, in_flight } => (at, in_flight),
             OutageProgress::Awaited => (now, facts.ledger.in_flight(self.service)),
             OutageProgress::Clouded => return None,
         };
@@ -131,7 +131,7 @@ impl TotalOutage {
             + (self.in_flight + in_flight) as f64;
         (failed as f64 > most).then(|| {
             let (name, from) = (facts.roster.name(self.service), self.from.as_secs_f64());
-            let end = if matches!(self.end, OutageProgress::Refused { .. }) {
+            let end = if matches!(self.end, OutageProgress::Rejected { .. }) {
                 "rejected it"
             } else {
                 "would have rejected it"
@@ -160,7 +160,7 @@ fn is_clear(facts: &Facts, at: Duration, service: PathId) -> bool {
         && others.count() == 0
         && callers.len() > 1
         && callers.keys().all(acquainted)
-        && callers.keys().all(|host| !facts.agents.refuses(*host, service))
+        && callers.keys().all(|host| !facts.agents.rejects(*host, service))
 }
 
 /// Seconds of demand that may be lost until it is noticed.

@@ -223,7 +223,7 @@ impl Episode {
         let ramp = if was_ramping { RAMP_AFTER_CUTS } else { RAMP };
         let due = since + ramp;
         facts.ledger.last(host, path).rejected.filter(|rejected| *rejected > due.max(at - BIN))?;
-        let is_late = breaker.refuses()
+        let is_late = breaker.rejects()
             || breaker.state == StateKind::Ramping && can_climb(facts, Window::before(at, ramp), path);
         is_late.then(|| {
             let (label, state) = (breaker_label(facts, host, path), breaker.state.as_str());

@@ -91,7 +91,9 @@ impl Invariant for Returning {
     fn see(&mut self, facts: &Facts, at: Duration, what: &WorldEvent<'_>) -> Option<String> {
         match what {
             WorldEvent::HostChange { host, lives } => self.host_changed(facts, at, *host, *lives),
-            WorldEvent::Notice { host, path, notice: Notice::Cluster(_), .. } if is_in_opening(facts, *host, *path) => {
+            WorldEvent::Notice { host, path, notice: Notice::Cluster(_), .. }
+                if is_in_cluster_trip(facts, *host, *path) =>
+            {
                 self.awaited.remove(&(*host, *path));
             }
             WorldEvent::Sweep => {
@@ -139,7 +141,7 @@ fn is_awaited(facts: &Facts, at: Duration, from: Absence, host: usize, path: Pat
 }
 
 /// Whether a host is in the opening that most are in.
-fn is_in_opening(facts: &Facts, host: usize, path: PathId) -> bool {
+fn is_in_cluster_trip(facts: &Facts, host: usize, path: PathId) -> bool {
     facts.agents.number(host, path).is_some_and(|number| Some(number) == most(facts, path))
 }
 

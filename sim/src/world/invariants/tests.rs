@@ -5,7 +5,7 @@ use breaker_agent::core::breaker::state::StateKind;
 
 use crate::plan::{Callers, Cuts, Down, Endpoint, Fault, FaultKind, Mode, Run, Zone};
 use crate::world::calls::AttemptOutcome;
-use crate::world::tests::{Stand, adopted, fault, run, started};
+use crate::world::tests::{Fixture, adopted, fault, run, started};
 use crate::world::{FaultEdge, HostChange, IncarnationFacts, Spent};
 
 mod first_hand;
@@ -17,8 +17,8 @@ mod rate_limit;
 mod readmission;
 mod safety;
 
-fn stand(hosts: usize, faults: Vec<Fault>) -> Stand {
-    Stand::of(&run(hosts, &["a", "b", "c", "d"], faults))
+fn fixture(hosts: usize, faults: Vec<Fault>) -> Fixture {
+    Fixture::of(&run(hosts, &["a", "b", "c", "d"], faults))
 }
 
 fn down() -> FaultKind {
@@ -33,32 +33,32 @@ fn partition(first: std::ops::Range<usize>, second: std::ops::Range<usize>) -> F
     }
 }
 
-fn breaks(stand: &Stand, invariant: &str) -> bool {
-    stand.broken().iter().any(|name| name == invariant)
+fn breaks(fixture: &Fixture, invariant: &str) -> bool {
+    fixture.broken().iter().any(|name| name == invariant)
 }
 
 /// Puts `hosts` hosts in a justified first opening of `a`.
-fn opened(hosts: usize, faults: Vec<Fault>) -> Stand {
-    let stand = stand(hosts, faults);
-    stand.until(10_000).strains("a");
+fn opened(hosts: usize, faults: Vec<Fault>) -> Fixture {
+    let fixture = fixture(hosts, faults);
+    fixture.until(10_000).strains("a");
     for host in 0..hosts {
-        stand.call(host, "a", AttemptOutcome::Failed);
+        fixture.call(host, "a", AttemptOutcome::Failed);
     }
     for host in 0..hosts {
-        stand.enters(host, "a", started(1));
+        fixture.enters(host, "a", started(1));
     }
-    stand
+    fixture
 }
 
 #[test]
 fn a_run_in_which_nothing_happens_breaks_nothing() {
-    let stand = stand(5, vec![]);
-    assert_eq!(stand.until(100_000).broken(), [""; 0]);
+    let fixture = fixture(5, vec![]);
+    assert_eq!(fixture.until(100_000).broken(), [""; 0]);
 }
 
 #[test]
 fn every_invariant_is_in_the_result_once_and_says_what_it_is() {
-    let names: Vec<String> = stand(2, vec![]).finish().invariants.into_iter().map(|it| it.name).collect();
+    let names: Vec<String> = fixture(2, vec![]).finish().invariants.into_iter().map(|it| it.name).collect();
     let expected = [
         "S1", "S2", "S4", "S5", "S6", "S7", "S8", "S12", "S13", "S14", "S15", "S16", "S17", "L1", "L2", "L3", "L4",
         "L5", "L6", "L7", "L8", "L9", "L10", "L11", "L12", "V1", "V2",
@@ -68,49 +68,49 @@ fn every_invariant_is_in_the_result_once_and_says_what_it_is() {
 
 #[test]
 fn an_invariant_applies_only_once_its_subject_occurs() {
-    let applicable = |stand: &Stand| -> Vec<String> {
-        stand.finish().invariants.into_iter().filter(|it| !it.not_applicable).map(|it| it.name).collect()
+    let applicable = |fixture: &Fixture| -> Vec<String> {
+        fixture.finish().invariants.into_iter().filter(|it| !it.not_applicable).map(|it| it.name).collect()
     };
-    assert_eq!(applicable(stand(5, vec![]).until(100_000)), [""; 0]);
-    let stand = opened(3, vec![]);
-    let has = |name: &str| applicable(&stand).iter().any(|it| it == name);
+    assert_eq!(applicable(fixture(5, vec![]).until(100_000)), [""; 0]);
+    let fixture = opened(3, vec![]);
+    let has = |name: &str| applicable(&fixture).iter().any(|it| it == name);
     assert_eq!(["S1", "S5", "S6", "L10"].map(has), [true, true, false, false]);
-    stand.until(12_000).half_opens(0, "a").probes(0, "a", 1);
+    fixture.until(12_000).half_opens(0, "a").probes(0, "a", 1);
     assert!(has("S6"));
 }
 
 #[test]
 fn only_the_first_violation_is_kept() {
-    let stand = opened(3, vec![]);
-    stand.until(20_000).call(0, "a", AttemptOutcome::Good).until(30_000).call(1, "a", AttemptOutcome::Good);
-    let broken = stand.finish().invariants.into_iter().find(|it| it.name == "S5").unwrap();
+    let fixture = opened(3, vec![]);
+    fixture.until(20_000).call(0, "a", AttemptOutcome::Good).until(30_000).call(1, "a", AttemptOutcome::Good);
+    let broken = fixture.finish().invariants.into_iter().find(|it| it.name == "S5").unwrap();
     assert_eq!(broken.first_violation.unwrap(), "at 20.000 s: h0 (a) allowed a call while open");
 }
 
 #[test]
 fn an_honest_outage_breaks_nothing() {
-    let stand = stand(10, vec![fault(10, 20, down())]);
-    stand.until(10_000).fault(0, FaultEdge::Begins);
+    let fixture = fixture(10, vec![fault(10, 20, down())]);
+    fixture.until(10_000).fault(0, FaultEdge::Begins);
     for host in 0..10 {
-        stand.call(host, "a", AttemptOutcome::Failed);
+        fixture.call(host, "a", AttemptOutcome::Failed);
     }
-    stand.until(10_200);
+    fixture.until(10_200);
     for host in 0..10 {
-        stand.enters(host, "a", started(1));
+        fixture.enters(host, "a", started(1));
     }
-    stand.until(12_000);
+    fixture.until(12_000);
     for host in 0..10 {
-        stand.half_opens(host, "a");
+        fixture.half_opens(host, "a");
     }
     for probe in 1..10 {
-        stand.until(12_000 + 1_000 * u64::from(probe)).probes(0, "a", probe).call(0, "a", AttemptOutcome::Failed);
+        fixture.until(12_000 + 1_000 * u64::from(probe)).probes(0, "a", probe).call(0, "a", AttemptOutcome::Failed);
     }
-    stand.fault(0, FaultEdge::Ends);
+    fixture.fault(0, FaultEdge::Ends);
     for probe in 10..13 {
-        stand.until(12_000 + 1_000 * u64::from(probe)).probes(1, "a", probe).call(1, "a", AttemptOutcome::Good);
+        fixture.until(12_000 + 1_000 * u64::from(probe)).probes(1, "a", probe).call(1, "a", AttemptOutcome::Good);
     }
     for host in 0..10 {
-        stand.closes(host, "a");
+        fixture.closes(host, "a");
     }
-    assert_eq!(stand.until(60_000).broken(), [""; 0]);
+    assert_eq!(fixture.until(60_000).broken(), [""; 0]);
 }

@@ -21,10 +21,10 @@ pub(super) struct Agreement {
 
 /// A host's state for one path.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Stand {
+pub(super) enum TripState {
     Closed,
     Alone,
-    Opening(u64),
+    ClusterTrip(u64),
 }
 
 impl Agreement {
@@ -44,16 +44,16 @@ impl Agreement {
 
 pub(super) fn agree(facts: &Facts, path: PathId) -> bool {
     let callers = facts.roster.callers(path).keys().copied().filter(|host| facts.truth.is_live(*host));
-    let stand_of = |host| (facts.roster.pool(host), facts.agents.at(host, path).map_or(Stand::Closed, stand));
-    let stands: BTreeSet<_> = callers.map(stand_of).collect();
+    let state_of = |host| (facts.roster.pool(host), facts.agents.at(host, path).map_or(TripState::Closed, trip_state));
+    let stands: BTreeSet<_> = callers.map(state_of).collect();
     stands.iter().zip(stands.iter().skip(1)).all(|(a, b)| a.0 != b.0)
 }
 
-pub(super) fn stand(breaker: &BreakerState) -> Stand {
+pub(super) fn trip_state(breaker: &BreakerState) -> TripState {
     match breaker.number() {
-        Some(number) => Stand::Opening(number),
-        None if breaker.refuses() => Stand::Alone,
-        None => Stand::Closed,
+        Some(number) => TripState::ClusterTrip(number),
+        None if breaker.rejects() => TripState::Alone,
+        None => TripState::Closed,
     }
 }
 
@@ -68,7 +68,7 @@ pub(super) struct Rest {
 
 impl Rest {
     pub(super) fn look(&mut self, facts: &Facts, at: Duration) {
-        let refuses = |host: usize| facts.agents.paths(host).any(|(_, place)| place.refuses());
+        let refuses = |host: usize| facts.agents.paths(host).any(|(_, place)| place.rejects());
         if !is_done(facts) || facts.truth.live().any(refuses) {
             *self = Self::default();
             return;

@@ -79,8 +79,8 @@ impl Trip {
     fn is_reported_by(&self, peer_report: &PeerReport) -> bool {
         let digest = &peer_report.digest;
         let tells = match self.number {
-            Some(number) => digest.stay.is_some_and(|stay| stay.number == number),
-            None => digest.flags.standing || digest.state == StateKind::Open,
+            Some(number) => digest.participation.is_some_and(|participation| participation.number == number),
+            None => digest.flags.tripped || digest.state == StateKind::Open,
         };
         tells && peer_report.host.as_str() == self.node && digest.service.as_str() == self.service
     }

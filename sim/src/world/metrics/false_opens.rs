@@ -25,9 +25,9 @@ impl FalseOpens {
         match what {
             WorldEvent::Notice { host, path, notice: Notice::Changed(changed), before } => {
                 let breaker = facts.agents.of(*host, *path);
-                if !breaker.refuses() {
+                if !breaker.rejects() {
                     self.end(at, (*host, *path));
-                } else if !before.refuses()
+                } else if !before.rejects()
                     && changed.to != StateKind::ForcedOpen
                     && is_innocent(facts, at, *host, *path, &breaker)
                 {
@@ -65,12 +65,12 @@ impl FalseOpens {
 }
 
 fn is_long(now: Duration, since: Duration) -> bool {
-    now.saturating_sub(since) > REFUSED_MIN
+    now.saturating_sub(since) > REJECTED_MIN
 }
 
 fn is_innocent(facts: &Facts, at: Duration, host: usize, path: PathId, breaker: &BreakerState) -> bool {
     let window = Window::before(at, BEFORE);
-    let by = if breaker.stay.is_some() { JudgedBy::Pooled } else { JudgedBy::Itself };
+    let by = if breaker.participation.is_some() { JudgedBy::Pooled } else { JudgedBy::Itself };
     let truth = &facts.truth;
     !truth.is_unwell(&facts.roster, path, Viewpoint { by, window })
         && !truth.is_cut(&facts.roster, host, path, window)
@@ -81,4 +81,4 @@ fn is_innocent(facts: &Facts, at: Duration, host: usize, path: PathId, breaker: 
 const BEFORE: Duration = Duration::from_secs(3);
 
 /// A refusal no longer than this does little harm.
-const REFUSED_MIN: Duration = Duration::from_secs(1);
+const REJECTED_MIN: Duration = Duration::from_secs(1);

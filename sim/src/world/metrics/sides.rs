@@ -12,7 +12,7 @@ use crate::series::BIN;
 use super::super::facts::{CallEvent, Facts, WorldEvent};
 use super::super::ledger::bin_of;
 use super::super::roster::{PathId, Roster};
-use super::agreement::{agree, stand};
+use super::agreement::{agree, trip_state};
 use super::recovery::{SECOND, Want, bins_long, first_full, unsettled_bins, whole_bins};
 
 /// The measured partitions of a run.
@@ -100,12 +100,12 @@ impl Partition {
             WorldEvent::Notice { host, path, before, .. } if self.begun.is_some() => {
                 let Some(side) = self.side_of.get(host).map(|side| &mut self.sides[*side]) else { return };
                 let breaker = facts.agents.of(*host, *path);
-                if stand(before) != stand(&breaker) {
+                if trip_state(before) != trip_state(&breaker) {
                     side.changed = at;
                 }
                 // A call that the partition has swallowed may time out after the heal.
                 let is_caused = self.healed.is_none_or(|healed| at <= healed + facts.roster.timeout(*path));
-                if breaker.refuses() && is_caused {
+                if breaker.rejects() && is_caused {
                     side.first_trip.get_or_insert(at);
                 }
             }
@@ -117,7 +117,7 @@ impl Partition {
     fn follow_faults(&mut self, facts: &Facts, at: Duration) {
         let Some((_, begun, healed)) = facts.truth.faults().nth(self.fault) else { return };
         if begun != self.begun {
-            let refuses = |host: &usize| facts.agents.paths(*host).any(|(_, breaker)| breaker.refuses());
+            let refuses = |host: &usize| facts.agents.paths(*host).any(|(_, breaker)| breaker.rejects());
             for side in &mut self.sides {
                 side.first_trip = side.hosts.iter().any(refuses).then_some(at);
             }

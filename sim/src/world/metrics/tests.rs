@@ -5,7 +5,7 @@ use breaker_agent::core::breaker::state::StateKind;
 
 use super::super::calls::AttemptOutcome;
 use super::super::ledger::Bin;
-use super::super::tests::{Stand, adopted, fault, run, started};
+use super::super::tests::{Fixture, adopted, fault, run, started};
 use super::super::{FaultEdge, HostChange, IncarnationFacts, NetworkFacts};
 use super::*;
 use crate::plan::{Cuts, Down, Endpoint, FaultKind, Run, Warmup};
@@ -15,18 +15,18 @@ fn down() -> FaultKind {
 }
 
 /// An outage from 10 s to 20 s of a service that 10 hosts call.
-fn outage() -> Stand {
-    let stand = Stand::of(&run(10, &["a"], vec![fault(10, 20, down())]));
-    stand.until(10_000).fault(0, FaultEdge::Begins);
-    stand
+fn outage() -> Fixture {
+    let fixture = Fixture::of(&run(10, &["a"], vec![fault(10, 20, down())]));
+    fixture.until(10_000).fault(0, FaultEdge::Begins);
+    fixture
 }
 
 /// Writes the bins of a service from a time on.
-fn write(stand: &Stand, from_ms: u64, bins: impl IntoIterator<Item = Bin>) {
-    let service = stand.path("a");
+fn write(fixture: &Fixture, from_ms: u64, bins: impl IntoIterator<Item = Bin>) {
+    let service = fixture.path("a");
     let mut at = Duration::from_millis(from_ms);
     for bin in bins {
-        *stand.world.lock().facts.ledger.bin(service, at) = bin;
+        *fixture.world.lock().facts.ledger.bin(service, at) = bin;
         at += crate::series::BIN;
     }
 }
@@ -37,8 +37,8 @@ fn served(demand: u32, served: u32) -> Bin {
 
 #[test]
 fn nothing_is_measured_where_nothing_was() {
-    let stand = Stand::of(&run(2, &["a"], vec![]));
-    let metrics = stand.until(10_000).finish().metrics;
+    let fixture = Fixture::of(&run(2, &["a"], vec![]));
+    let metrics = fixture.until(10_000).finish().metrics;
     let none =
         ["doomed_calls", "first_trip_ms", "all_protected_ms", "alert_p99_ms", "converged_within_ms", "overshoot"];
     for name in
@@ -53,20 +53,20 @@ fn nothing_is_measured_where_nothing_was() {
 
 #[test]
 fn an_outage_is_told_from_its_begin_to_the_last_of_99_percent() {
-    let stand = outage();
-    stand.call(0, "a", AttemptOutcome::Failed).until(10_200).call(1, "a", AttemptOutcome::Failed).enters(
+    let fixture = outage();
+    fixture.call(0, "a", AttemptOutcome::Failed).until(10_200).call(1, "a", AttemptOutcome::Failed).enters(
         0,
         "a",
         started(1),
     );
-    stand.until(10_300).call(9, "a", AttemptOutcome::Failed);
+    fixture.until(10_300).call(9, "a", AttemptOutcome::Failed);
     (1..9).for_each(|host| {
-        stand.enters(host, "a", adopted(1));
+        fixture.enters(host, "a", adopted(1));
     });
-    assert_eq!(stand.metric("all_protected_ms"), None, "nine of ten are not 99 %");
-    stand.until(10_500).changes(9, "a", StateKind::Open);
-    stand.until(12_000).call(0, "a", AttemptOutcome::Failed);
-    let metrics = stand.finish().metrics;
+    assert_eq!(fixture.metric("all_protected_ms"), None, "nine of ten are not 99 %");
+    fixture.until(10_500).changes(9, "a", StateKind::Open);
+    fixture.until(12_000).call(0, "a", AttemptOutcome::Failed);
+    let metrics = fixture.finish().metrics;
     assert_eq!(metrics["first_trip_ms"], Some(200.0));
     assert_eq!(metrics["all_protected_ms"], Some(500.0));
     assert_eq!(metrics["doomed_calls"], Some(3.0), "the last one was made too late");
@@ -74,44 +74,44 @@ fn an_outage_is_told_from_its_begin_to_the_last_of_99_percent() {
 
 #[test]
 fn calls_the_scenario_itself_made_to_fail_are_doomed_too() {
-    let stand = outage();
-    stand.call(0, "a", AttemptOutcome::Made).call(0, "a", AttemptOutcome::Good).call(0, "a", AttemptOutcome::Failed);
-    assert_eq!(stand.until(15_000).metric("doomed_calls"), Some(2.0));
+    let fixture = outage();
+    fixture.call(0, "a", AttemptOutcome::Made).call(0, "a", AttemptOutcome::Good).call(0, "a", AttemptOutcome::Failed);
+    assert_eq!(fixture.until(15_000).metric("doomed_calls"), Some(2.0));
 }
 
 #[test]
 fn hosts_that_do_not_run_need_not_refuse() {
-    let stand = outage();
-    stand.until(10_100).lives(9, HostChange::Crashed);
+    let fixture = outage();
+    fixture.until(10_100).lives(9, HostChange::Crashed);
     (0..9).for_each(|host| {
-        stand.changes(host, "a", StateKind::Open);
+        fixture.changes(host, "a", StateKind::Open);
     });
-    assert_eq!(stand.metric("all_protected_ms"), Some(100.0));
+    assert_eq!(fixture.metric("all_protected_ms"), Some(100.0));
 }
 
 #[test]
 fn news_have_spread_when_99_percent_of_the_others_took_in_the_trip_itself() {
-    let stand = outage();
-    stand.enters(0, "a", started(3)).until(10_005);
-    stand.hears(1, 2, "a", 3).hears(1, 0, "a", 2);
+    let fixture = outage();
+    fixture.enters(0, "a", started(3)).until(10_005);
+    fixture.hears(1, 2, "a", 3).hears(1, 0, "a", 2);
     (2..10).for_each(|host| {
-        stand.hears(host, 0, "a", 3);
+        fixture.hears(host, 0, "a", 3);
     });
-    assert_eq!(stand.metric("alert_p99_ms"), None, "host 1 heard of it from another, and of another number");
-    stand.until(10_009).hears(1, 0, "a", 3);
-    stand.until(11_000).hears(1, 0, "a", 3);
-    assert_eq!(stand.metric("alert_p99_ms"), Some(9.0));
+    assert_eq!(fixture.metric("alert_p99_ms"), None, "host 1 heard of it from another, and of another number");
+    fixture.until(10_009).hears(1, 0, "a", 3);
+    fixture.until(11_000).hears(1, 0, "a", 3);
+    assert_eq!(fixture.metric("alert_p99_ms"), Some(9.0));
 }
 
 #[test]
 fn an_open_that_nothing_justified_is_counted_after_a_second() {
-    let stand = Stand::of(&run(4, &["a"], vec![]));
-    stand.until(10_000).changes(0, "a", StateKind::Open).until(11_000);
-    assert_eq!(stand.metric("false_opens"), Some(0.0));
-    assert_eq!(stand.until(11_001).metric("false_opens"), Some(1.0));
-    stand.changes(0, "a", StateKind::HalfOpen).changes(0, "a", StateKind::Open).changes(0, "a", StateKind::Closed);
-    stand.changes(1, "a", StateKind::Open).until(12_001).changes(1, "a", StateKind::Closed);
-    assert_eq!(stand.until(20_000).metric("false_opens"), Some(1.0), "the second one refused for a second only");
+    let fixture = Fixture::of(&run(4, &["a"], vec![]));
+    fixture.until(10_000).changes(0, "a", StateKind::Open).until(11_000);
+    assert_eq!(fixture.metric("false_opens"), Some(0.0));
+    assert_eq!(fixture.until(11_001).metric("false_opens"), Some(1.0));
+    fixture.changes(0, "a", StateKind::HalfOpen).changes(0, "a", StateKind::Open).changes(0, "a", StateKind::Closed);
+    fixture.changes(1, "a", StateKind::Open).until(12_001).changes(1, "a", StateKind::Closed);
+    assert_eq!(fixture.until(20_000).metric("false_opens"), Some(1.0), "the second one refused for a second only");
 }
 
 #[test]
@@ -129,10 +129,10 @@ fn an_open_has_its_reason_for_three_seconds() {
     ];
     for what in faults {
         for (at, expected) in [(22_999, 0.0), (23_000, 1.0)] {
-            let stand = Stand::of(&run(2, &["a"], vec![fault(10, 20, what.clone())]));
-            stand.until(10_000).fault(0, FaultEdge::Begins).until(20_000).fault(0, FaultEdge::Ends);
-            stand.until(at).changes(0, "a", StateKind::Open).until(30_000);
-            assert_eq!(stand.metric("false_opens"), Some(expected), "{what:?} at {at} ms");
+            let fixture = Fixture::of(&run(2, &["a"], vec![fault(10, 20, what.clone())]));
+            fixture.until(10_000).fault(0, FaultEdge::Begins).until(20_000).fault(0, FaultEdge::Ends);
+            fixture.until(at).changes(0, "a", StateKind::Open).until(30_000);
+            assert_eq!(fixture.metric("false_opens"), Some(expected), "{what:?} at {at} ms");
         }
     }
 }
@@ -146,83 +146,83 @@ fn trouble_of_others_is_no_reason() {
         FaultKind::ServiceDown { service: "b".to_owned(), mode: Down::Hang },
     ];
     for what in faults {
-        let stand = Stand::of(&run(2, &["a", "b"], vec![fault(10, 20, what.clone())]));
-        stand.until(10_000).fault(0, FaultEdge::Begins).until(11_000).changes(0, "a", StateKind::Open).until(15_000);
-        assert_eq!(stand.metric("false_opens"), Some(1.0), "{what:?}");
+        let fixture = Fixture::of(&run(2, &["a", "b"], vec![fault(10, 20, what.clone())]));
+        fixture.until(10_000).fault(0, FaultEdge::Begins).until(11_000).changes(0, "a", StateKind::Open).until(15_000);
+        assert_eq!(fixture.metric("false_opens"), Some(1.0), "{what:?}");
     }
 }
 
 #[test]
 fn hosts_agree_when_all_are_in_one_opening_or_all_in_none() {
-    let stand = outage();
+    let fixture = outage();
     (0..9).for_each(|host| {
-        stand.enters(host, "a", started(1));
+        fixture.enters(host, "a", started(1));
     });
-    stand.enters(9, "a", started(2)).until(20_000).fault(0, FaultEdge::Ends).until(21_000);
-    assert_eq!(stand.metric("converged_within_ms"), None);
-    stand.enters(9, "a", started(3));
+    fixture.enters(9, "a", started(2)).until(20_000).fault(0, FaultEdge::Ends).until(21_000);
+    assert_eq!(fixture.metric("converged_within_ms"), None);
+    fixture.enters(9, "a", started(3));
     (0..9).for_each(|host| {
-        stand.enters(host, "a", adopted(3));
+        fixture.enters(host, "a", adopted(3));
     });
     let within = |ms: f64| {
-        let within = stand.metric("converged_within_ms").unwrap();
+        let within = fixture.metric("converged_within_ms").unwrap();
         assert!((ms..=ms + 100.0).contains(&within), "{within}");
     };
-    stand.until(22_000);
+    fixture.until(22_000);
     within(1_000.0);
-    stand.closes(0, "a").until(23_000);
-    assert_eq!(stand.metric("converged_within_ms"), None, "what held for a while was no agreement");
+    fixture.closes(0, "a").until(23_000);
+    assert_eq!(fixture.metric("converged_within_ms"), None, "what held for a while was no agreement");
     (1..10).for_each(|host| {
-        stand.closes(host, "a");
+        fixture.closes(host, "a");
     });
-    stand.until(24_000);
+    fixture.until(24_000);
     within(3_000.0);
 }
 
 #[test]
 fn probes_are_the_calls_let_through_half_open() {
-    let stand = outage();
-    stand.enters(0, "a", started(1)).until(12_000).half_opens(0, "a");
-    stand.probes(0, "a", 1).call(0, "a", AttemptOutcome::Good).call(1, "a", AttemptOutcome::Good);
-    assert_eq!(stand.metric("probes"), Some(1.0));
+    let fixture = outage();
+    fixture.enters(0, "a", started(1)).until(12_000).half_opens(0, "a");
+    fixture.probes(0, "a", 1).call(0, "a", AttemptOutcome::Good).call(1, "a", AttemptOutcome::Good);
+    assert_eq!(fixture.metric("probes"), Some(1.0));
 }
 
 #[test]
 fn load_is_judged_in_sliding_seconds_since_the_service_is_back() {
-    let stand = outage();
-    write(&stand, 19_000, vec![Bin { offered: 1_000, delay: Duration::from_secs(9), ..served(20, 0) }; 10]);
+    let fixture = outage();
+    write(&fixture, 19_000, vec![Bin { offered: 1_000, delay: Duration::from_secs(9), ..served(20, 0) }; 10]);
     let burst = (0..40).map(|bin| Bin { offered: if bin == 15 { 120 } else { 20 }, ..served(20, 20) });
-    write(&stand, 20_000, burst);
-    stand.until(20_000).fault(0, FaultEdge::Ends);
-    let (overshoot, overload) = (stand.metric("overshoot").unwrap(), stand.metric("overload_seconds").unwrap());
+    write(&fixture, 20_000, burst);
+    fixture.until(20_000).fault(0, FaultEdge::Ends);
+    let (overshoot, overload) = (fixture.metric("overshoot").unwrap(), fixture.metric("overload_seconds").unwrap());
     assert!((overshoot - 300.0 / 240.0).abs() < 1e-9, "{overshoot}");
     assert!((overload - 1.0).abs() < 1e-9, "the burst is in ten sliding seconds: {overload}");
 }
 
 #[test]
 fn calls_that_wait_nearly_as_long_as_their_callers_are_a_collapse() {
-    let stand = outage();
+    let fixture = outage();
     let delays = [399, 400, 401, 450, 10];
     let bins = delays.map(|ms| Bin { delay: Duration::from_millis(ms), ..served(20, 20) });
-    write(&stand, 20_000, bins);
+    write(&fixture, 20_000, bins);
     let probe = Bin { granted: 1, probes: 1, delay: Duration::from_millis(450), ..Bin::default() };
-    write(&stand, 21_000, [probe]);
-    stand.until(20_000).fault(0, FaultEdge::Ends);
-    assert_eq!(stand.metric("queue_delay_max_ms"), Some(450.0));
-    assert_eq!(stand.metric("collapse_seconds"), Some(0.2));
+    write(&fixture, 21_000, [probe]);
+    fixture.until(20_000).fault(0, FaultEdge::Ends);
+    assert_eq!(fixture.metric("queue_delay_max_ms"), Some(450.0));
+    assert_eq!(fixture.metric("collapse_seconds"), Some(0.2));
 }
 
 #[test]
 fn recovered_is_the_start_of_the_first_five_full_seconds() {
-    let stand = outage();
+    let fixture = outage();
     // Three seconds of nothing, a full second that does not last, and from 5 s on all.
     let lost = std::iter::repeat_n(served(20, 0), 30);
     let full = std::iter::repeat_n(served(20, 20), 10);
     let again = std::iter::repeat_n(served(20, 0), 10);
     let well = std::iter::repeat_n(served(20, 20), 200);
-    write(&stand, 20_000, lost.chain(full).chain(again).chain(well));
-    stand.until(20_000).fault(0, FaultEdge::Ends);
-    let metrics = stand.finish().metrics;
+    write(&fixture, 20_000, lost.chain(full).chain(again).chain(well));
+    fixture.until(20_000).fault(0, FaultEdge::Ends);
+    let metrics = fixture.finish().metrics;
     assert_eq!(metrics["recovered_ms"], Some(5_000.0));
     assert_eq!(metrics["oracle_recovered_ms"], Some(0.0));
     assert_eq!(metrics["recovered_excess_ms"], Some(5_000.0));
@@ -235,33 +235,33 @@ fn recovered_is_the_start_of_the_first_five_full_seconds() {
 #[test]
 fn errors_the_scenario_injects_are_no_lost_demand_and_no_outage() {
     let errors = FaultKind::ServiceErrors { service: "a".to_owned(), rate: 0.5, mode: Down::Refuse };
-    let stand = Stand::of(&run(10, &["a"], vec![fault(10, 20, down()), fault(5, 60, errors)]));
-    stand.until(5_000).fault(1, FaultEdge::Begins);
-    stand.until(10_000).fault(0, FaultEdge::Begins);
-    write(&stand, 20_000, vec![Bin { excused: 10, ..served(20, 10) }; 450]);
-    stand.until(20_000).fault(0, FaultEdge::Ends);
-    stand.until(60_000).fault(1, FaultEdge::Ends);
-    assert_eq!(stand.metric("recovered_ms"), Some(0.0));
-    assert_eq!(stand.metric("lost_demand_seconds"), Some(0.0));
+    let fixture = Fixture::of(&run(10, &["a"], vec![fault(10, 20, down()), fault(5, 60, errors)]));
+    fixture.until(5_000).fault(1, FaultEdge::Begins);
+    fixture.until(10_000).fault(0, FaultEdge::Begins);
+    write(&fixture, 20_000, vec![Bin { excused: 10, ..served(20, 10) }; 450]);
+    fixture.until(20_000).fault(0, FaultEdge::Ends);
+    fixture.until(60_000).fault(1, FaultEdge::Ends);
+    assert_eq!(fixture.metric("recovered_ms"), Some(0.0));
+    assert_eq!(fixture.metric("lost_demand_seconds"), Some(0.0));
 }
 
 #[test]
 fn a_relapse_is_counted_once_until_all_is_well_again() {
-    let stand = outage();
+    let fixture = outage();
     let well = || std::iter::repeat_n(served(20, 20), 100);
     let lost = || std::iter::repeat_n(served(20, 2), 30);
-    write(&stand, 20_000, well().chain(lost()).chain(well()).chain(lost()).chain(well()));
-    stand.until(20_000).fault(0, FaultEdge::Ends);
-    assert_eq!(stand.metric("relapses"), Some(2.0));
-    let summary = stand.finish().summary;
+    write(&fixture, 20_000, well().chain(lost()).chain(well()).chain(lost()).chain(well()));
+    fixture.until(20_000).fault(0, FaultEdge::Ends);
+    assert_eq!(fixture.metric("relapses"), Some(2.0));
+    let summary = fixture.finish().summary;
     assert!(summary.ends_with("after the fault, did not last"), "{summary}");
 }
 
 #[test]
 fn a_service_that_is_still_down_has_not_recovered() {
-    let stand = outage();
-    write(&stand, 10_000, vec![served(20, 20); 300]);
-    let metrics = stand.until(30_000).finish().metrics;
+    let fixture = outage();
+    write(&fixture, 10_000, vec![served(20, 20); 300]);
+    let metrics = fixture.until(30_000).finish().metrics;
     assert_eq!((metrics["recovered_ms"], metrics["oracle_recovered_ms"], metrics["relapses"]), (None, None, None));
 }
 
@@ -270,11 +270,11 @@ fn the_oracle_of_a_cold_service_needs_the_time_it_takes_to_warm_up() {
     let mut run = run(10, &["a"], vec![fault(10, 20, down())]);
     let service = run.scenario.services.get_mut("a").unwrap();
     (service.capacity, service.warmup) = (240.0, Some(Warmup { from: 60.0, work: 2_400.0 }));
-    let stand = Stand::of(&run);
-    stand.until(10_000).fault(0, FaultEdge::Begins);
-    write(&stand, 20_000, vec![served(20, 0); 400]);
-    stand.until(20_000).fault(0, FaultEdge::Ends);
-    let oracle = stand.metric("oracle_recovered_ms").unwrap();
+    let fixture = Fixture::of(&run);
+    fixture.until(10_000).fault(0, FaultEdge::Begins);
+    write(&fixture, 20_000, vec![served(20, 0); 400]);
+    fixture.until(20_000).fault(0, FaultEdge::Ends);
+    let oracle = fixture.metric("oracle_recovered_ms").unwrap();
     // It serves 200/s after 16 s, and 98.5 % of that over five seconds a little before.
     assert!((14_000.0..16_000.0).contains(&oracle), "{oracle}");
 }
@@ -282,12 +282,12 @@ fn the_oracle_of_a_cold_service_needs_the_time_it_takes_to_warm_up() {
 #[test]
 fn goodput_of_a_brownout_is_the_share_of_the_possible() {
     let what = FaultKind::Capacity { service: "a".to_owned(), to: 0.5 };
-    let stand = Stand::of(&run(10, &["a"], vec![fault(10, 20, what)]));
-    stand.until(10_000).fault(0, FaultEdge::Begins);
-    stand.until(20_000).fault(0, FaultEdge::Ends);
-    write(&stand, 10_000, vec![Bin { capacity: 120.0, ..served(20, 9) }; 100]);
-    write(&stand, 20_000, vec![served(20, 0); 100]);
-    assert_eq!(stand.metric("brownout_goodput"), Some(0.75));
+    let fixture = Fixture::of(&run(10, &["a"], vec![fault(10, 20, what)]));
+    fixture.until(10_000).fault(0, FaultEdge::Begins);
+    fixture.until(20_000).fault(0, FaultEdge::Ends);
+    write(&fixture, 10_000, vec![Bin { capacity: 120.0, ..served(20, 9) }; 100]);
+    write(&fixture, 20_000, vec![served(20, 0); 100]);
+    assert_eq!(fixture.metric("brownout_goodput"), Some(0.75));
 }
 
 #[test]
@@ -299,8 +299,8 @@ fn what_the_network_counted_is_told_where_there_is_gossip() {
         ..NetworkFacts::default()
     };
     for (mode, expected) in [(Mode::Gossip, Some(25_000.0)), (Mode::Local, None)] {
-        let stand = Stand::of(&Run { mode, ..run(2, &["a"], vec![]) });
-        let metrics = stand.world.finish(stand.now(), &network).metrics;
+        let fixture = Fixture::of(&Run { mode, ..run(2, &["a"], vec![]) });
+        let metrics = fixture.world.finish(fixture.now(), &network).metrics;
         assert_eq!(metrics["gossip_bytes_per_host_s"], expected);
         assert_eq!(metrics["digest_bytes_max"], expected.map(|_| 70.0));
     }
@@ -308,7 +308,7 @@ fn what_the_network_counted_is_told_where_there_is_gossip() {
 
 #[test]
 fn a_deaf_host_is_no_trip() {
-    let stand = outage();
-    stand.say(0, HostNotice::Isolated(true));
-    assert_eq!(stand.metric("first_trip_ms"), None);
+    let fixture = outage();
+    fixture.say(0, HostNotice::Isolated(true));
+    assert_eq!(fixture.metric("first_trip_ms"), None);
 }

@@ -19,7 +19,7 @@ pub(crate) fn warnings(facts: &Facts) -> Vec<String> {
     } else if recovery.back().is_some() && recovery.recovered().is_none() {
         warnings.push("demand was not fully served again after the last fault".to_owned());
     }
-    let needless = facts.ledger.needless / facts.ledger.total(|bin| bin.granted + bin.refused).max(1.0);
+    let needless = facts.ledger.needless / facts.ledger.total(|bin| bin.granted + bin.rejected).max(1.0);
     if needless > NEEDLESS_MAX {
         warnings.push(format!("{} of all calls were rejected, but would have succeeded", percent(needless)));
     }

@@ -9,38 +9,38 @@ use super::*;
 use crate::plan::{Down, Fault, FaultKind};
 use crate::world::FaultEdge;
 use crate::world::calls::AttemptOutcome;
-use crate::world::tests::{Stand, fault, run};
+use crate::world::tests::{Fixture, fault, run};
 
 const TROUBLE: Range<u64> = 20..100;
 
 /// Makes 20 calls a second for 160 s, of which `failing` fail. `look` runs in each second.
-fn play(faults: &[Fault], failing: impl Fn(u64) -> u64, look: impl Fn(&Stand, u64)) -> Score {
-    let stand = Stand::of(&run(2, &["a"], faults.to_vec()));
+fn play(faults: &[Fault], failing: impl Fn(u64) -> u64, look: impl Fn(&Fixture, u64)) -> Score {
+    let fixture = Fixture::of(&run(2, &["a"], faults.to_vec()));
     let injects = faults.iter().any(|fault| matches!(fault.what, FaultKind::ServiceErrors { .. }));
     let failure = if injects { AttemptOutcome::Made } else { AttemptOutcome::Failed };
     for second in 0..160 {
-        let now = stand.until(second * 1_000).now();
+        let now = fixture.until(second * 1_000).now();
         for (index, fault) in faults.iter().enumerate() {
             if fault.at == now {
-                stand.fault(index, FaultEdge::Begins);
+                fixture.fault(index, FaultEdge::Begins);
             } else if fault.at + fault.lasts.unwrap() == now {
-                stand.fault(index, FaultEdge::Ends);
+                fixture.fault(index, FaultEdge::Ends);
             }
         }
         for call in 0..20 {
-            stand.call(call as usize % 2, "a", if call < failing(second) { failure } else { AttemptOutcome::Good });
+            fixture.call(call as usize % 2, "a", if call < failing(second) { failure } else { AttemptOutcome::Good });
         }
-        look(&stand, second);
+        look(&fixture, second);
     }
-    let state = stand.world.lock();
+    let state = fixture.world.lock();
     state.views.judge(&state.facts)
 }
 
-fn trouble(what: FaultKind, failing: u64, look: impl Fn(&Stand, u64)) -> Score {
+fn trouble(what: FaultKind, failing: u64, look: impl Fn(&Fixture, u64)) -> Score {
     play(&[fault(TROUBLE.start, TROUBLE.end, what)], |second| if TROUBLE.contains(&second) { failing } else { 0 }, look)
 }
 
-fn outage(look: impl Fn(&Stand, u64)) -> Score {
+fn outage(look: impl Fn(&Fixture, u64)) -> Score {
     trouble(FaultKind::ServiceDown { service: "a".to_owned(), mode: Down::Refuse }, 20, look)
 }
 
@@ -52,25 +52,25 @@ fn coverage(answered: u64) -> Coverage {
     Coverage { hosts: 2, answered, ..Coverage::default() }
 }
 
-fn show(stand: &Stand, row: ServiceSummary) {
+fn show(fixture: &Fixture, row: ServiceSummary) {
     let services = vec![ServiceSummary { service: "a".to_owned(), ..row }];
-    stand.world.viewed_services(
+    fixture.world.viewed_services(
         0,
-        stand.now(),
+        fixture.now(),
         &ServicesView { coverage: coverage(2), services, ..Default::default() },
     );
 }
 
 /// Shows a verdict during a period, and `healthy` otherwise.
-fn verdict_in(period: Range<u64>, verdict: Verdict) -> impl Fn(&Stand, u64) {
-    move |stand, second| {
+fn verdict_in(period: Range<u64>, verdict: Verdict) -> impl Fn(&Fixture, u64) {
+    move |fixture, second| {
         let verdict = if period.contains(&second) { verdict } else { Verdict::Healthy };
-        show(stand, ServiceSummary { verdict, ..Default::default() });
+        show(fixture, ServiceSummary { verdict, ..Default::default() });
     }
 }
 
 /// Lists incidents at 150 s, each with its start, its end and its failures.
-fn listing(incidents: &[(u64, Option<u64>, u64)]) -> impl Fn(&Stand, u64) {
+fn listing(incidents: &[(u64, Option<u64>, u64)]) -> impl Fn(&Fixture, u64) {
     let summary = |&(start, end, failed): &(u64, Option<u64>, u64)| {
         let incident = Incident {
             service: "a".to_owned(),
@@ -95,9 +95,9 @@ fn listing(incidents: &[(u64, Option<u64>, u64)]) -> impl Fn(&Stand, u64) {
     };
     let incidents = incidents.iter().map(summary).collect();
     let view = HistoryView { coverage: coverage(2), incidents, ..Default::default() };
-    move |stand, second| {
+    move |fixture, second| {
         if second == 150 {
-            stand.world.viewed_incidents(0, stand.now(), &view);
+            fixture.world.viewed_incidents(0, fixture.now(), &view);
         }
     }
 }
@@ -153,17 +153,17 @@ fn few_errors_are_healthy_and_a_tenth_is_either() {
 fn a_view_is_judged_only_if_its_hosts_are_known() {
     for (answered, right) in [(1, None), (2, Some(0.0))] {
         let view = ServicesView { coverage: coverage(answered), ..Default::default() };
-        let score = outage(|stand, _| stand.world.viewed_services(0, stand.now(), &view));
+        let score = outage(|fixture, _| fixture.world.viewed_services(0, fixture.now(), &view));
         assert_eq!(metric(&score, "right_verdicts"), right);
     }
 }
 
 #[test]
 fn a_start_that_moves_is_untrue() {
-    let score = outage(|stand, second| {
+    let score = outage(|fixture, second| {
         if TROUBLE.contains(&second) {
             let lasted_ms = Some((second - if second < 60 { 20 } else { 60 }) * 1_000);
-            show(stand, ServiceSummary { verdict: Verdict::Down, lasted_ms, ..Default::default() });
+            show(fixture, ServiceSummary { verdict: Verdict::Down, lasted_ms, ..Default::default() });
         }
     });
     assert_eq!((metric(&score, "moved_starts"), metric(&score, "start_error_ms")), (Some(1.0), Some(39_000.0)));
@@ -173,9 +173,9 @@ fn a_start_that_moves_is_untrue() {
 #[test]
 fn a_slow_climb_is_only_worsening() {
     for (trend, wrong) in [("worsening", 0.0), ("steady", 1.0), ("improving", 1.0)] {
-        let look = |stand: &Stand, second| {
+        let look = |fixture: &Fixture, second| {
             let progress = (second >= 90).then(|| format!("calls fail, {trend}"));
-            show(stand, ServiceSummary { verdict: Verdict::Degraded, progress, ..Default::default() });
+            show(fixture, ServiceSummary { verdict: Verdict::Degraded, progress, ..Default::default() });
         };
         assert_eq!(metric(&play(&[], |second| second / 20, look), "wrong_trends"), Some(wrong), "{trend}");
     }

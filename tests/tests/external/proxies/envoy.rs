@@ -9,12 +9,12 @@ use rustix::process::Signal;
 use serde_json::json;
 
 use super::ground::{
-    Ground, ProxyAddresses, a_service_is_refused_until_probes_succeed, between, changed, exchange, printed,
+    Ground, ProxyAddresses, a_service_is_rejected_until_probes_succeed, between, changed, exchange, printed,
     without_an_agent_calls_go,
 };
 
 /// What a refused caller gets.
-const REFUSED: u16 = 429;
+const REJECTED: u16 = 429;
 
 pub(crate) fn envoy(places: &ProxyAddresses) -> Command {
     envoy_with(places, &printed("envoy.md"))
@@ -40,7 +40,7 @@ pub(crate) fn envoy_with(places: &ProxyAddresses, config: &str) -> Command {
 #[test]
 #[ignore = "needs Envoy"]
 fn envoy_refuses_a_service_until_probes_succeed() {
-    a_service_is_refused_until_probes_succeed(&Ground::start(envoy), REFUSED);
+    a_service_is_rejected_until_probes_succeed(&Ground::start(envoy), REJECTED);
 }
 
 #[test]
@@ -142,7 +142,7 @@ fn envoy_lets_calls_through_without_an_agent() {
             (ground.call().status == 200 && ground.answered()[0] > before).then_some(())
         });
         ground.agent.ctl(&["force-open", "payments"]).well();
-        wait_for("calls to be refused", || (ground.call().status == REFUSED).then_some(()));
+        wait_for("calls to be refused", || (ground.call().status == REJECTED).then_some(()));
         ground.agent.signal(signal);
         without_an_agent_calls_go(&ground);
         if signal == Signal::KILL {
@@ -152,7 +152,7 @@ fn envoy_lets_calls_through_without_an_agent() {
         } else {
             ground.agent.signal(Signal::CONT);
         }
-        wait_for("the agent to be obeyed again", || (ground.call().status == REFUSED).then_some(()));
+        wait_for("the agent to be obeyed again", || (ground.call().status == REJECTED).then_some(()));
         ground.agent.ctl(&["reset", "payments"]).well();
     }
 }
@@ -170,7 +170,7 @@ fn envoy_asks_only_while_a_service_is_restricted() {
         skipped.contains("ext_authz.breakerd.disabled: ").then_some(())
     });
     ground.agent.ctl(&["force-open", "payments"]).well();
-    wait_for("calls to be refused", || (ground.call().status == REFUSED).then_some(()));
+    wait_for("calls to be refused", || (ground.call().status == REJECTED).then_some(()));
 }
 
 #[test]

@@ -203,7 +203,7 @@ fn install(program: &str) -> &'static str {
 }
 
 /// A service that fails gets no calls, but for a probe now and then; and it comes back by probes.
-pub(crate) fn a_service_is_refused_until_probes_succeed(ground: &Ground, refused: u16) {
+pub(crate) fn a_service_is_rejected_until_probes_succeed(ground: &Ground, refused: u16) {
     for _ in 0..20 {
         assert_eq!(ground.call().status, 200);
     }

@@ -7,12 +7,12 @@ use breaker_tests::harness::{Ended, Folder, WebHealth, binaries, wait_for};
 use rustix::process::Signal;
 
 use super::ground::{
-    Ground, ProxyAddresses, a_service_is_refused_until_probes_succeed, changed, printed, without_an_agent_calls_go,
+    Ground, ProxyAddresses, a_service_is_rejected_until_probes_succeed, changed, printed, without_an_agent_calls_go,
 };
 use super::unguarded::unguarded_nginx;
 
 /// What a refused caller gets.
-const REFUSED: u16 = 502;
+const REJECTED: u16 = 502;
 
 pub(crate) fn nginx(places: &ProxyAddresses) -> Command {
     nginx_with(places, &printed("nginx.md"))
@@ -64,7 +64,7 @@ pub(crate) fn nginx_with(places: &ProxyAddresses, config: &str) -> Command {
 fn nginx_refuses_a_service_until_probes_succeed() {
     // Without retries, each call reaches the service once.
     let config = printed("nginx.md").replace(" http_500;", ";");
-    a_service_is_refused_until_probes_succeed(&Ground::start(|places| nginx_with(places, &config)), REFUSED);
+    a_service_is_rejected_until_probes_succeed(&Ground::start(|places| nginx_with(places, &config)), REJECTED);
 }
 
 #[test]
@@ -85,7 +85,7 @@ fn nginx_is_shown_as_obeying_once_it_has_refused_a_call() {
     let obeys = || ground.agent.ctl(&["status"]).well().out.contains("nginx is enforcing");
     assert!(!obeys());
     ground.agent.ctl(&["force-open", "payments"]).well();
-    wait_for("a refusal to be logged", || (ground.call().status == REFUSED && obeys()).then_some(()));
+    wait_for("a refusal to be logged", || (ground.call().status == REJECTED && obeys()).then_some(()));
 }
 
 #[test]
@@ -93,16 +93,16 @@ fn nginx_is_shown_as_obeying_once_it_has_refused_a_call() {
 fn nginx_lets_calls_through_without_an_agent() {
     let mut ground = Ground::start(nginx);
     ground.agent.ctl(&["force-open", "payments"]).well();
-    wait_for("calls to be refused", || (ground.call().status == REFUSED).then_some(()));
+    wait_for("calls to be refused", || (ground.call().status == REJECTED).then_some(()));
     ground.agent.signal(Signal::STOP);
     without_an_agent_calls_go(&ground);
     ground.agent.signal(Signal::CONT);
-    wait_for("the agent to be obeyed again", || (ground.call().status == REFUSED).then_some(()));
+    wait_for("the agent to be obeyed again", || (ground.call().status == REJECTED).then_some(()));
     ground.agent.kill();
     without_an_agent_calls_go(&ground);
     ground.agent.start_again();
     ground.agent.ctl(&["force-open", "payments"]).well();
-    wait_for("the agent to be obeyed again", || (ground.call().status == REFUSED).then_some(()));
+    wait_for("the agent to be obeyed again", || (ground.call().status == REJECTED).then_some(()));
 }
 
 #[test]

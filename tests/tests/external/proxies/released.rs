@@ -3,7 +3,7 @@
 use breaker_tests::harness::wait_for;
 
 use super::envoy::envoy_with;
-use super::ground::{Ground, a_service_is_refused_until_probes_succeed};
+use super::ground::{Ground, a_service_is_rejected_until_probes_succeed};
 use super::haproxy::haproxy_with;
 use super::nginx::nginx_with;
 
@@ -11,7 +11,7 @@ use super::nginx::nginx_with;
 #[ignore = "needs nginx"]
 fn nginx_with_auth_request() {
     let ground = Ground::start(|places| nginx_with(places, include_str!("../../../data/acdfae3/nginx.conf")));
-    a_service_is_refused_until_probes_succeed(&ground, 503);
+    a_service_is_rejected_until_probes_succeed(&ground, 503);
 }
 
 #[test]
@@ -19,28 +19,28 @@ fn nginx_with_auth_request() {
 fn nginx_with_an_upstream_without_servers() {
     // Without retries, each call reaches the service once.
     let config = include_str!("../../../data/bae63d9/nginx.conf").replace(" http_500;", ";");
-    a_service_is_refused_until_probes_succeed(&Ground::start(|places| nginx_with(places, &config)), 503);
+    a_service_is_rejected_until_probes_succeed(&Ground::start(|places| nginx_with(places, &config)), 503);
 }
 
 #[test]
 #[ignore = "needs Envoy"]
 fn envoy_without_runtime_discovery() {
     let ground = Ground::start(|places| envoy_with(places, include_str!("../../../data/acdfae3/envoy.yaml")));
-    a_service_is_refused_until_probes_succeed(&ground, 429);
+    a_service_is_rejected_until_probes_succeed(&ground, 429);
 }
 
 #[test]
 #[ignore = "needs nginx"]
 fn nginx_of_2753efd7() {
     let config = include_str!("../../../data/2753efd7/nginx.conf").replace(" http_500;", ";");
-    a_service_is_refused_until_probes_succeed(&Ground::start(|places| nginx_with(places, &config)), 502);
+    a_service_is_rejected_until_probes_succeed(&Ground::start(|places| nginx_with(places, &config)), 502);
 }
 
 #[test]
 #[ignore = "needs Envoy"]
 fn envoy_of_2753efd7() {
     let ground = Ground::start(|places| envoy_with(places, include_str!("../../../data/2753efd7/envoy.yaml")));
-    a_service_is_refused_until_probes_succeed(&ground, 429);
+    a_service_is_rejected_until_probes_succeed(&ground, 429);
 }
 
 #[test]
@@ -53,14 +53,14 @@ fn haproxy_of_2753efd7() {
 #[ignore = "needs nginx"]
 fn nginx_of_0ac7a7f3() {
     let config = include_str!("../../../data/0ac7a7f3/nginx.conf").replace(" http_500;", ";");
-    a_service_is_refused_until_probes_succeed(&Ground::start(|places| nginx_with(places, &config)), 502);
+    a_service_is_rejected_until_probes_succeed(&Ground::start(|places| nginx_with(places, &config)), 502);
 }
 
 #[test]
 #[ignore = "needs Envoy"]
 fn envoy_of_0ac7a7f3() {
     let ground = Ground::start(|places| envoy_with(places, include_str!("../../../data/0ac7a7f3/envoy.yaml")));
-    a_service_is_refused_until_probes_succeed(&ground, 429);
+    a_service_is_rejected_until_probes_succeed(&ground, 429);
 }
 
 #[test]

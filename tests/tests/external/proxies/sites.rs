@@ -50,7 +50,7 @@ fn an_nginx_site_is_unchanged() {
         nginx_with(places, &format!("proxy_cache_path {}/cache keys_zone=site:1m;\n{config}", places.folder.display()))
     };
     let ground = application.compare(with_cache, &plain, &guarded(&plain, &["payments"]), 8);
-    assert_refused(&ground, "502", "sorry");
+    assert_rejected(&ground, "502", "sorry");
     assert!(get(&ground, "/fallback").ends_with("open"), "the standby serves a refused call");
 }
 
@@ -81,7 +81,7 @@ fn a_haproxy_site_is_unchanged() {
     let config =
         format!("{config}\nuserlist users\n user ann insecure-password secret\ncache site\n total-max-size 1\n");
     let ground = application.compare(haproxy_with, &unguarded_haproxy(&config), &config, 8);
-    assert_refused(&ground, "503", "sorry");
+    assert_rejected(&ground, "503", "sorry");
 }
 
 #[test]
@@ -130,7 +130,7 @@ fn an_envoy_site_is_unchanged() {
     let plain = unguarded_envoy(&config);
     // Both requests of the internal redirect count. The cache filter's own request does not pass the router.
     let mut ground = application.compare(envoy_with, &plain, &config, 8);
-    assert_refused(&ground, "429", "sorry");
+    assert_rejected(&ground, "429", "sorry");
     ground.agent.kill();
     let began = std::time::Instant::now();
     wait_for("several health checks to fail", || {
@@ -249,7 +249,7 @@ fn responses(proxy: SocketAddr) -> Vec<String> {
 }
 
 /// Forces the service open, and checks that a refusal is the site's error page and that other routes still work.
-fn assert_refused(ground: &Ground, status: &str, page: &str) {
+fn assert_rejected(ground: &Ground, status: &str, page: &str) {
     ground.agent.ctl(&["force-open", "payments"]).well();
     let refusal = wait_for("a refusal", || Some(get(ground, "/")).filter(|response| response[9..].starts_with(status)));
     assert!(refusal.contains(page), "{refusal}");

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use super::Cutoff;
 use crate::calls::spans::{SPANS, Span, Spans, span};
-use crate::digest::{HostStatus, PeerReport, Stay};
+use crate::digest::{HostStatus, Participation, PeerReport};
 use crate::name::HostId;
 use crate::policy::Rate;
 
@@ -27,11 +27,13 @@ impl<'a> CallingPeer<'a> {
     pub fn spans(self, cutoff: Cutoff) -> (Spans, Duration) {
         let Some((latest, age)) = self.latest else { return (Spans::default(), Duration::ZERO) };
         let mut spans = latest.digest.spans;
-        match &latest.digest.stay {
+        match &latest.digest.participation {
             // It is still in an opening that is closed here: all of them are from before.
-            Some(stay) if stay.is_in() && stay.number <= cutoff.left_number => return (Spans::default(), age),
+            Some(participation) if participation.is_in() && participation.number <= cutoff.left_number => {
+                return (Spans::default(), age);
+            }
             // It is in a later one, or has closed this one too, and forgot what was before.
-            Some(stay) if stay.is_in() || stay.number >= cutoff.left_number => {}
+            Some(participation) if participation.is_in() || participation.number >= cutoff.left_number => {}
             // It was not in the opening, and still counts calls from before: a span that reaches back so far takes the calls of
             // the longest that does not.
             Some(_) | None => {
@@ -58,8 +60,10 @@ impl<'a> CallingPeer<'a> {
     }
 
     /// Its stay in an opening, if it is in one.
-    pub fn stay(self) -> Option<&'a Stay> {
-        self.latest.and_then(|(latest, _)| latest.digest.stay.as_ref()).filter(|stay| stay.is_in())
+    pub fn participation(self) -> Option<&'a Participation> {
+        self.latest
+            .and_then(|(latest, _)| latest.digest.participation.as_ref())
+            .filter(|participation| participation.is_in())
     }
 
     /// Whether it says that it fails where others do not.
@@ -69,10 +73,10 @@ impl<'a> CallingPeer<'a> {
 
     /// Whether its own breaker is Open on the service's failures. A trip is ignored if it belongs to an opening that
     /// this host has left, or predates the last close here.
-    pub fn is_standing(self, cutoff: Cutoff) -> bool {
-        let Some((latest, age)) = self.latest.filter(|(latest, _)| latest.digest.flags.standing) else { return false };
-        match self.stay() {
-            Some(stay) => stay.number > cutoff.left_number,
+    pub fn is_tripped(self, cutoff: Cutoff) -> bool {
+        let Some((latest, age)) = self.latest.filter(|(latest, _)| latest.digest.flags.tripped) else { return false };
+        match self.participation() {
+            Some(participation) => participation.number > cutoff.left_number,
             None => latest.digest.age.saturating_add(age) <= cutoff.closed_ago,
         }
     }
@@ -80,13 +84,13 @@ impl<'a> CallingPeer<'a> {
     /// Whether any of its recent calls failed.
     pub fn fails(self, cutoff: Cutoff) -> bool {
         let (spans, age) = self.spans(cutoff);
-        age < span(SPANS - 1) && (self.is_standing(cutoff) || spans[SPANS - 1].failed > 0)
+        age < span(SPANS - 1) && (self.is_tripped(cutoff) || spans[SPANS - 1].failed > 0)
     }
 
     /// The ramp it is on, with the number of the opening that it followed.
     pub fn ramp(self) -> Option<(u64, Rate)> {
         let digest = &self.latest?.0.digest;
-        Some((digest.stay?.number, digest.ramp.as_ref()?.share))
+        Some((digest.participation?.number, digest.ramp.as_ref()?.share))
     }
 
     /// Whether the peer's breaker is forced open or disabled.

@@ -4,14 +4,14 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::Channel;
-use crate::digest::{PeerReport, Phase, Stay};
+use crate::digest::{Participation, PeerReport, Phase};
 use crate::name::HostId;
 use crate::time::{Moment, MonoTime};
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ServiceReports {
     reports: BTreeMap<HostId, ServiceReport>,
-    pub numbers: OpeningNumbers,
+    pub numbers: TripNumbers,
     /// Whether it is in the eviction queue of services without reports.
     pub(super) is_queued: bool,
 }
@@ -42,7 +42,7 @@ enum Validity {
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct OpeningNumbers {
+pub struct TripNumbers {
     /// The highest this host has left.
     pub left: u64,
     /// The highest ever heard.
@@ -172,12 +172,12 @@ impl LatestReport {
     }
 }
 
-impl OpeningNumbers {
+impl TripNumbers {
     /// Records a peer's stay.
-    pub fn record_stay(&mut self, stay: &Stay) {
-        self.receive(stay.number);
-        if stay.phase == Phase::Closed {
-            self.closed = self.closed.max(stay.number);
+    pub fn record_participation(&mut self, participation: &Participation) {
+        self.receive(participation.number);
+        if participation.phase == Phase::Closed {
+            self.closed = self.closed.max(participation.number);
         }
     }
 

@@ -3,7 +3,7 @@
 use super::*;
 use crate::breaker::state::StateKind;
 use crate::calls::spans::Span;
-use crate::digest::{FailureDigest, Liveness, Phase, Stay};
+use crate::digest::{FailureDigest, Liveness, Participation, Phase};
 use crate::recovery::probes::Probes;
 
 const BY_STATE: Channel = Channel::State;
@@ -186,8 +186,8 @@ fn numbers_of_openings_stay_known_after_all_is_quiet_and_to_a_limit() {
     for number in 0..=QUIET_MAX {
         let mut latest = peer_report("a", 1, 1, 1);
         latest.digest.service = ServiceName::parse(&format!("s{number:05}")).unwrap();
-        latest.digest.stay =
-            Some(Stay { number: 9, phase: Phase::Open, age: Duration::ZERO, probes: Probes::default() });
+        latest.digest.participation =
+            Some(Participation { number: 9, phase: Phase::Open, age: Duration::ZERO, probes: Probes::default() });
         peers.receive(at(0), &latest, BY_STATE);
         peers.withdrawn(at(20_000), &latest.host, &latest.digest.service);
     }
@@ -200,7 +200,8 @@ fn numbers_of_openings_stay_known_after_all_is_quiet_and_to_a_limit() {
 fn peers_that_come_and_go_take_no_numbers_with_them() {
     let mut peers = no_peers();
     let mut latest = peer_report("a", 1, 1, 1);
-    latest.digest.stay = Some(Stay { number: 9, phase: Phase::Open, age: Duration::ZERO, probes: Probes::default() });
+    latest.digest.participation =
+        Some(Participation { number: 9, phase: Phase::Open, age: Duration::ZERO, probes: Probes::default() });
     peers.receive(at(0), &latest, BY_STATE);
     for life in 2..QUIET_MAX as u64 + 10 {
         peers.record_status(&latest.host, life, HostStatus::default());
@@ -213,8 +214,9 @@ fn a_number_no_cluster_comes_to_is_dropped() {
     let mut peers = no_peers();
     for (number, heard) in [(0, false), (1, true), (NUMBER_MAX, true), (NUMBER_MAX + 1, false)] {
         let mut latest = peer_report("a", 1, 1 + number, 1);
-        let stay = Stay { number, phase: Phase::Open, age: Duration::ZERO, probes: Probes::default() };
-        latest.digest.stay = Some(stay);
+        let participation =
+            Participation { number, phase: Phase::Open, age: Duration::ZERO, probes: Probes::default() };
+        latest.digest.participation = Some(participation);
         assert_eq!(peers.receive(at(0), &latest, BY_STATE), heard, "{number}");
     }
     assert_eq!(peers.dropped(), 2);

@@ -73,9 +73,9 @@ impl<'a> Witnesses<'a> {
     }
 
     /// Counts the hosts whose own breaker is Open on its failures.
-    pub(super) fn standing(&self, index: usize) -> Quorum {
+    pub(super) fn tripped(&self, index: usize) -> Quorum {
         // Two open breakers are no evidence against the other callers' successes, whatever another pool reports.
-        self.agreement(index, |heard| heard.standing && !self.criteria.is_corroborated)
+        self.agreement(index, |heard| heard.tripped && !self.criteria.is_corroborated)
     }
 
     /// Counts the matching hosts, and how many are needed to represent a quorum. A host that calls once in n spans
@@ -89,13 +89,13 @@ impl<'a> Witnesses<'a> {
             let reported = (u64::from(reported) * PARTS) >> (2 * (SPANS - 1 - index));
             // One call may be chance; further calls show the host's real rate.
             let often = heard.expected.max(reported).max(heard.calls.saturating_sub(PARTS));
-            let chance = if heard.standing { PARTS } else { often };
+            let chance = if heard.tripped { PARTS } else { often };
             (PARTS * PARTS / chance.clamp(1, PARTS)).min(most)
         });
         let (hosts, all) = stand_for.fold((0, 0), |(hosts, all): (u64, u64), one| (hosts + 1, all.saturating_add(one)));
         let alike = of_all.saturating_mul(hosts.max(1)).div_ceil(all.max(PARTS));
         let needed = match self.criteria {
-            Criteria { guards, .. } if !guards.quorum => 1,
+            Criteria { switches, .. } if !switches.quorum => 1,
             Criteria { is_corroborated: true, .. } => u64::from(self.count()).clamp(1, QUORUM_MIN as u64),
             Criteria { .. } => alike.max(QUORUM_MIN as u64),
         };
@@ -133,11 +133,11 @@ impl<'a> Witnesses<'a> {
         let (calls, failed) = (u64::from(calls) * PARTS, u64::from(failed.min(calls)) * PARTS);
         let span_ms = u64::try_from(span(index).as_millis()).unwrap_or(u64::MAX);
         // Per 1,000 s: a rate of one is a millionth of a call in a millisecond.
-        let expected = if witness.in_opening { 0 } else { u64::from(witness.rate) * span_ms };
-        let promised = if self.criteria.guards.silence && !witness.myself { expected } else { 0 };
+        let expected = if witness.in_cluster_trip { 0 } else { u64::from(witness.rate) * span_ms };
+        let promised = if self.criteria.switches.silence && !witness.myself { expected } else { 0 };
         let by_rate = failed >= PARTS / 2 && self.criteria.threshold.is_reached_by(failed, calls.max(promised));
-        let standing = witness.stands();
-        SpanEvidence { calls, failed, expected, promised, failing: standing || by_rate, standing }
+        let tripped = witness.stands();
+        SpanEvidence { calls, failed, expected, promised, failing: tripped || by_rate, tripped }
     }
 }
 
@@ -148,7 +148,7 @@ impl Witness<'_> {
     }
 
     fn stands(&self) -> bool {
-        self.standing && self.is_fresh()
+        self.tripped && self.is_fresh()
     }
 
     pub(super) fn is_caller(&self) -> bool {
@@ -166,7 +166,7 @@ struct SpanEvidence {
     /// The expected calls that count as successes unless reported.
     promised: u64,
     failing: bool,
-    standing: bool,
+    tripped: bool,
 }
 
 /// The fixed-point scale of calls and hosts: rates produce small fractions of both.

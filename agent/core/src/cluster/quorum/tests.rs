@@ -4,15 +4,15 @@ use std::time::Duration;
 
 use super::{Criteria, Judgement, Scope, Witness, judge};
 use crate::calls::spans::{SPANS, Span, Spans, span};
-use crate::guards::Guards;
 use crate::policy::Rate;
+use crate::switches::RuleSwitches;
 
 const BAR: Criteria = Criteria {
     trips_by_rate: true,
     threshold: Rate::percent(50),
     minimum: 20,
     shortest_span: 2,
-    guards: Guards::ON,
+    switches: RuleSwitches::ON,
     is_corroborated: false,
 };
 
@@ -25,7 +25,7 @@ const NONE: Spans = now(0, 0);
 
 fn witness(spans: &Spans) -> Witness<'static> {
     let (age, zone) = (Duration::ZERO, None);
-    Witness { spans: *spans, age, zone, rate: 0, standing: false, in_opening: false, myself: false }
+    Witness { spans: *spans, age, zone, rate: 0, tripped: false, in_cluster_trip: false, myself: false }
 }
 
 fn judged(witnesses: &[Witness<'_>]) -> Judgement {
@@ -33,9 +33,9 @@ fn judged(witnesses: &[Witness<'_>]) -> Judgement {
 }
 
 fn without(guard: &str) -> Criteria {
-    let mut guards = Guards::ON;
-    *guards.named(guard).unwrap() = false;
-    Criteria { guards, ..BAR }
+    let mut switches = RuleSwitches::ON;
+    *switches.named(guard).unwrap() = false;
+    Criteria { switches, ..BAR }
 }
 
 #[test]
@@ -149,15 +149,15 @@ fn the_silence_of_a_host_in_an_opening_and_our_own_say_nothing() {
     let busy = Witness { rate: 78_125, ..witness(&bad) };
     let with = |third| judged(&[busy, busy, third]);
     assert_eq!(with(silent).calls, 40 + 25);
-    assert_eq!(with(Witness { in_opening: true, ..silent }).calls, 40);
+    assert_eq!(with(Witness { in_cluster_trip: true, ..silent }).calls, 40);
     assert_eq!(with(Witness { myself: true, ..silent }).calls, 40);
     assert_eq!(with(Witness { age: Duration::MAX, ..silent }).calls, 40 + 25);
 }
 
 #[test]
 fn breakers_that_stand_open_suffice_if_they_are_three_in_ten_of_all() {
-    let crowd = |standing: usize, age| -> Vec<Witness<'_>> {
-        (0..10).map(|host| Witness { standing: host < standing, age, ..witness(&NONE) }).collect()
+    let crowd = |tripped: usize, age| -> Vec<Witness<'_>> {
+        (0..10).map(|host| Witness { tripped: host < tripped, age, ..witness(&NONE) }).collect()
     };
     assert!(judged(&crowd(3, Duration::ZERO)).trips);
     assert!(!judged(&crowd(2, Duration::ZERO)).trips);

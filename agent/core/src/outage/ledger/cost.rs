@@ -12,7 +12,7 @@ use crate::name::levels;
 use crate::outage::first_failure::Failures;
 use crate::outage::incident::{Incident, Trigger};
 use crate::outage::significance::CallCount;
-use crate::outage::stats::RefusalCause;
+use crate::outage::stats::RejectionSource;
 use crate::outcome::{Call, Kind, Outcome};
 use crate::reason::Reason;
 use crate::services::{Service, Services};
@@ -44,7 +44,7 @@ impl Ledger {
             let (age, took) = (incident.at.age(now), failures.mean_duration(view));
             let ended = CallCount { calls: view.ended_total, failed: incident.cost.failed };
             incident.failing =
-                incident.failing.and_then(|period| period.after_failure(age, ended, incident.cost.refused, took));
+                incident.failing.and_then(|period| period.after_failure(age, ended, incident.cost.rejected, took));
         }
     }
 
@@ -105,7 +105,7 @@ impl Ledger {
     /// Records calls that a drill rejected. That is an operator's doing, spares nothing, and is no incident.
     pub fn record_drilled(&mut self, services: &Services, service: &str, calls: u32) {
         if let Some(view) = services.view(service) {
-            self.account(services, &view.name).outage_stats.refused[RefusalCause::Operator as usize] +=
+            self.account(services, &view.name).outage_stats.rejected[RejectionSource::Operator as usize] +=
                 u64::from(calls);
         }
     }
@@ -121,12 +121,12 @@ impl Ledger {
         let spared_ppm = account.limited.record(now, ppm, timeouts, account.last_failure_took);
         account.outage_stats.prevented_ppm += spared_ppm;
         account.outage_stats.estimated += spared_ppm / 1_000_000;
-        account.add_refused(now, 0, spared_ppm);
+        account.add_rejected(now, 0, spared_ppm);
         spared_ppm
     }
 
     /// Records refused calls and estimates how many failures that spared, in millionths of a call.
-    pub fn record_refused(
+    pub fn record_rejected(
         &mut self,
         host @ HostState { services, failures, .. }: HostState<'_>,
         now: MonoTime,
@@ -134,7 +134,7 @@ impl Ledger {
         calls: u32,
     ) -> u64 {
         let path = || levels(service).filter_map(|path| services.view(path));
-        let refuses = |view: &&Service| view.state() != StateKind::Closed && !view.never_refuses();
+        let refuses = |view: &&Service| view.state() != StateKind::Closed && !view.never_rejects();
         let by = path().find(|view| view.state() == StateKind::ForcedOpen).or_else(|| path().find(refuses));
         let Some(asked) = services.view(service) else { return 0 };
         path().for_each(|view| self.resume(now, view));
@@ -144,19 +144,20 @@ impl Ledger {
             {
                 self.review(host, now, &asked.name);
             }
-            self.record_refused_while_closed(services, now, asked, calls.into());
+            self.record_rejected_while_closed(services, now, asked, calls.into());
             return 0;
         };
-        let opening = services.opening_view(now, by.name.as_str());
+        let cluster_trip = services.cluster_trip_view(now, by.name.as_str());
         let state = by.state();
-        let cause = RefusalCause::of(state, opening.as_ref());
+        let cause = RejectionSource::of(state, cluster_trip.as_ref());
         let count = failures.count(by);
         let failed_ppm = match state {
             StateKind::Open | StateKind::HalfOpen => self.accounts.get(&by.name).map_or(0, |by| by.failing(count)),
             _ => 0,
         };
         let calls = u64::from(calls);
-        let probes_failed = opening.map_or(0, |opening| u64::from(opening.stay.probes.failures));
+        let probes_failed =
+            cluster_trip.map_or(0, |cluster_trip| u64::from(cluster_trip.participation.probes.failures));
         let (trip, took) = self.accounts.get(&by.name).map(|by| (by.tripped, by.last_failure_took)).unwrap_or_default();
         let took = took.max(failures.mean_duration(by).unwrap_or_default());
         let account = self.account(services, &asked.name);
@@ -167,7 +168,7 @@ impl Ledger {
         let ppm = failed_ppm * calls;
         let assumed = if took < QUICK_FAILURE { ppm / 2 } else { 0 };
         let spared_ppm = assumed + account.unconfirmed.record(now, ppm - assumed, count.failed + probes_failed, took);
-        account.outage_stats.refused[cause as usize] += calls;
+        account.outage_stats.rejected[cause as usize] += calls;
         let stats = &mut account.outage_stats;
         stats.prevented_ppm += spared_ppm;
         stats.estimated += if failed_ppm > 0 { calls } else { 0 };
@@ -184,25 +185,25 @@ impl Ledger {
         }
         let account = self.account(services, &by.name);
         account.cause = Some(cause);
-        account.add_refused(now, calls, spared_ppm);
+        account.add_rejected(now, calls, spared_ppm);
         spared_ppm
     }
 
     /// Records refusals that no current state explains. Either a client reports them just after their cause has ended,
     /// or they exceeded this host's limit on calls in flight.
-    fn record_refused_while_closed(&mut self, services: &Services, now: MonoTime, asked: &Service, calls: u64) {
+    fn record_rejected_while_closed(&mut self, services: &Services, now: MonoTime, asked: &Service, calls: u64) {
         let (mut cause, mut is_in_incident) = (None, false);
         for view in levels(asked.name.as_str()).filter_map(|path| services.view(path)) {
             let Some(account) = self.accounts.get_mut(&view.name) else { continue };
             let has_just_ended = account.ended.is_some_and(|ended| now.since(ended) <= REPORT_DELAY_MAX);
             cause = cause.or(account.cause.filter(|_| has_just_ended));
-            is_in_incident = is_in_incident || account.add_refused(now, calls, 0);
+            is_in_incident = is_in_incident || account.add_rejected(now, calls, 0);
         }
         let account = self.account(services, &asked.name);
-        account.outage_stats.refused[cause.unwrap_or(RefusalCause::Own) as usize] += calls;
+        account.outage_stats.rejected[cause.unwrap_or(RejectionSource::Own) as usize] += calls;
         if !is_in_incident {
-            let (last, earlier) = account.refused_before;
-            account.refused_before = (now, calls + if now.since(last) <= REFUSAL_GAP_MAX { earlier } else { 0 });
+            let (last, earlier) = account.rejected_before;
+            account.rejected_before = (now, calls + if now.since(last) <= REJECTION_GAP_MAX { earlier } else { 0 });
         }
     }
 }
@@ -218,9 +219,9 @@ impl Account {
     }
 
     /// Adds rejections to the current incident, or to one that has just ended. Returns whether there is one.
-    fn add_refused(&mut self, now: MonoTime, calls: u64, spared_ppm: u64) -> bool {
+    fn add_rejected(&mut self, now: MonoTime, calls: u64, spared_ppm: u64) -> bool {
         let Some(incident) = self.incidents.covering(now, REPORT_DELAY_MAX) else { return false };
-        incident.cost.refused = incident.cost.refused.saturating_add(calls);
+        incident.cost.rejected = incident.cost.rejected.saturating_add(calls);
         incident.cost.spared_ppm = incident.cost.spared_ppm.saturating_add(spared_ppm);
         if calls > 0 {
             self.incidents.extend_to(now);
@@ -238,7 +239,7 @@ pub(super) fn share(part: u64, of: u64) -> u64 {
 const REPORT_DELAY_MAX: Duration = Duration::from_secs(1);
 
 /// Rejections that are further apart are unrelated.
-const REFUSAL_GAP_MAX: Duration = Duration::from_secs(5);
+const REJECTION_GAP_MAX: Duration = Duration::from_secs(5);
 
 /// A call that fails later than this after an incident is a stream, which has outlived it.
 const STRAGGLER_MAX: Duration = Duration::from_secs(120);

@@ -160,7 +160,7 @@ impl Ledger {
             pauses.resumed_at = now;
         }
         // After a burst of calls, the pause may lie between two outages. After a few, it is this caller's pace.
-        let lost = incidents.current().map_or(0, |last| last.cost.failed.saturating_add(last.cost.refused));
+        let lost = incidents.current().map_or(0, |last| last.cost.failed.saturating_add(last.cost.rejected));
         if view.parent.is_none() && lost >= BURST_CALLS {
             pauses.longest = Duration::ZERO;
         }

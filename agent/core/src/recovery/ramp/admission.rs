@@ -114,7 +114,7 @@ impl Ramp {
     /// This host's successes in 1,000 s, if they have just waited in a long queue and so show the capacity.
     pub fn capacity(&self, now: MonoTime) -> Option<u32> {
         let is_saturated = self.admissions.served_late_at.is_some_and(|at| now.since(at) < DELAYS_FOR);
-        (is_saturated && self.start.guards.failed_ramps).then(|| self.admissions.served.rate(now))
+        (is_saturated && self.start.switches.failed_ramps).then(|| self.admissions.served.rate(now))
     }
 
     pub fn is_adaptive(&self) -> bool {
@@ -192,7 +192,7 @@ impl Ramp {
         let most = u64::try_from((calls + rounding) / 1_000_000).unwrap_or(u64::MAX);
         // While it climbs, a second call must not be refused just because it overlaps the first.
         let spare = if self.is_climbing { 2 } else { 1 };
-        (self.start.guards.outstanding && self.level < self.start.highest()).then_some(most.saturating_add(spare))
+        (self.start.switches.outstanding && self.level < self.start.highest()).then_some(most.saturating_add(spare))
     }
 
     fn check_share(&self) -> Result<(), Reason> {
@@ -234,7 +234,7 @@ impl Ramp {
     /// Callers that keep asking arrive together by chance.
     fn keeps_bursts(&self) -> bool {
         self.start.reference.is_some_and(|reference| self.demand / BURST_MAX <= reference)
-            && self.start.guards.bursts
+            && self.start.switches.bursts
             && !self.is_climbing
             && !self.is_throttled()
     }

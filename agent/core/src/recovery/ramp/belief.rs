@@ -130,7 +130,7 @@ impl Ramp {
 
     /// Returns a latency that half of the peers have accepted. Without them, this host cannot complete an experiment.
     fn accepted_by(&self, peers: &[PeerRamp]) -> Option<LateCall> {
-        let LateCall::Answer(own) = self.belief.recent.typical().filter(|_| self.start.guards.peer_latency)? else {
+        let LateCall::Answer(own) = self.belief.recent.typical().filter(|_| self.start.switches.peer_latency)? else {
             return None;
         };
         let mut theirs: Vec<_> = peers.iter().map(|peer| peer.baseline.min(own)).collect();
@@ -142,7 +142,7 @@ impl Ramp {
     fn test_quota(&mut self, now: MonoTime, fails: bool, stage: Sample) -> Option<Rate> {
         let recent = self.belief.recent.pooled;
         // A service that throttles every call shows nothing.
-        let is_needed = fails && self.start.guards.quota_test && recent.failure_rate() < Rate::ALL;
+        let is_needed = fails && self.start.switches.quota_test && recent.failure_rate() < Rate::ALL;
         // A load that is measured from so few calls may be twice the real one. A clearly higher one is a better reference.
         let new = QuotaTest::from_load(now, recent.load() / 2, recent.throttled());
         let begun = self.belief.quota_test.take().filter(|test| new.first_load < test.first_load * 2);
@@ -187,7 +187,7 @@ impl Ramp {
         let period = u64::from(doublings) + age.as_secs() / PERIOD_MAX.as_secs();
         if std::mem::replace(&mut self.belief.period, period) >= period
             || self.is_interrupted()
-            || !self.start.guards.scheduled_experiment
+            || !self.start.switches.scheduled_experiment
         {
             return;
         }

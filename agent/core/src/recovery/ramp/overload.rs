@@ -9,9 +9,9 @@ use crate::time::MonoTime;
 
 impl Ramp {
     pub fn begin_overloaded(now: MonoTime, start: RampStart, entry: OverloadEntry) -> Self {
-        let drain = (start.guards.drain && !entry.drain.is_zero()).then(|| Drain::new(now));
+        let drain = (start.switches.drain && !entry.drain.is_zero()).then(|| Drain::new(now));
         let quota_test = if let Overload::Throttled { share } = entry.cause {
-            start.guards.quota_test.then(|| QuotaTest::after_cut(now, share, entry.throttled_for))
+            start.switches.quota_test.then(|| QuotaTest::after_cut(now, share, entry.throttled_for))
         } else {
             None
         };

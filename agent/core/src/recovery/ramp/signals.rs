@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use super::{Delays, Level, STEP_MAX};
 use crate::baseline::{Hits, UsualLatency};
-use crate::guards::Guards;
 use crate::policy::Rate;
 use crate::reason::Overload;
+use crate::switches::RuleSwitches;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RampStart {
@@ -31,7 +31,7 @@ pub struct RampStart {
     pub dwell: Duration,
     /// The initial credit, in millionths of a call. It is random, so that hosts do not send their first calls together.
     pub credit: u32,
-    pub guards: Guards,
+    pub switches: RuleSwitches,
 }
 
 /// Where a ramp starts that follows no trip.
@@ -71,7 +71,7 @@ impl RampStart {
         let reference = completed.saturating_add(completed / 4).max(REFERENCE_MIN);
         let counted = Rate::of(reference.into(), demand.into()).unwrap_or(Rate::ALL);
         let harmless = Rate::of(self.harmless.ppm().into(), counted.ppm().into()).unwrap_or(Rate::ALL);
-        Self { reference: self.guards.reference.then_some(reference), harmless, ..self }
+        Self { reference: self.switches.reference.then_some(reference), harmless, ..self }
     }
 
     /// Returns the first share after an outage of length `away`, for a total `demand` in calls per 1,000 s. It is 100 %

@@ -6,8 +6,8 @@ use std::sync::Arc;
 
 use super::*;
 use crate::baseline::Hits;
-use crate::guards::Guards;
 use crate::reason::Reason;
+use crate::switches::RuleSwitches;
 
 mod callers;
 
@@ -36,7 +36,7 @@ fn start(share: Rate) -> RampStart {
         harmless: Rate::default(),
         dwell: DWELL,
         credit: 0,
-        guards: Guards::ON,
+        switches: RuleSwitches::ON,
     }
 }
 

@@ -31,8 +31,10 @@ fn any_alone() -> impl Strategy<Value = Settings> {
 }
 
 fn states(run: &Run) -> Vec<(String, StateKind, u64)> {
-    let views = run.stand.registry.services().views_after(None);
-    views.map(|view| (view.name.to_string(), view.state(), view.breaker.tally(run.stand.now).counts().total)).collect()
+    let views = run.fixture.registry.services().views_after(None);
+    views
+        .map(|view| (view.name.to_string(), view.state(), view.breaker.tally(run.fixture.now).counts().total))
+        .collect()
 }
 
 fn compare(alone: &mut Run, together: &mut Run, steps: &Steps) -> Result<(), TestCaseError> {
@@ -40,7 +42,7 @@ fn compare(alone: &mut Run, together: &mut Run, steps: &Steps) -> Result<(), Tes
         alone.step(NAMES[*at], step);
         together.step(NAMES[*at], step);
         prop_assert_eq!(&alone.answers, &together.answers);
-        prop_assert_eq!(&alone.stand.notices, &together.stand.notices);
+        prop_assert_eq!(&alone.fixture.notices, &together.fixture.notices);
         prop_assert_eq!(states(alone), states(together));
     }
     Ok(())
@@ -75,19 +77,19 @@ proptest! {
         let cluster = settings(ME);
         let mut together = Run::new(policy, Settings { cluster, ..settings_alone });
         let hosts = (0..5).map(|host| HostView { host: id(host), incarnation: 1, last_contact: Duration::ZERO, liveness: Liveness::Live });
-        together.stand.context(|registry, context| registry.update_members(context, hosts.collect()));
+        together.fixture.context(|registry, context| registry.update_members(context, hosts.collect()));
         for (made, mut peer_report) in told {
             peer_report.digest.service = breaker_core::name::ServiceName::parse(NAMES[made as usize % 6]).expect("a name");
-            together.stand.at_ms(made);
-            together.stand.context(|registry, context| registry.receive(context, &PeerReport { age: Duration::ZERO, ..peer_report }, Channel::State));
+            together.fixture.at_ms(made);
+            together.fixture.context(|registry, context| registry.receive(context, &PeerReport { age: Duration::ZERO, ..peer_report }, Channel::State));
         }
         for run in [&mut alone, &mut together] {
-            run.stand.at_ms(3_000 + gone_for_ms).advance();
+            run.fixture.at_ms(3_000 + gone_for_ms).advance();
         }
         compare(&mut alone, &mut together, &steps)?;
-        let changes = together.stand.effects.host.iter().filter(|notice| matches!(notice, HostNotice::Outlier(true)));
+        let changes = together.fixture.effects.host.iter().filter(|notice| matches!(notice, HostNotice::Outlier(true)));
         prop_assert_eq!(changes.count(), 0, "nobody to compare with");
-        let clustered = together.stand.notices.iter().filter(|(_, notice)| matches!(notice, Notice::Cluster(_)));
+        let clustered = together.fixture.notices.iter().filter(|(_, notice)| matches!(notice, Notice::Cluster(_)));
         prop_assert_eq!(clustered.count(), 0);
     }
 }

@@ -4,7 +4,7 @@ use breaker_core::admission::discount::Discount;
 use breaker_core::outcome::{Call, Outcome};
 
 use super::load::{Load, failure, lasting, success};
-use crate::support::{S, Stand, three_in_a_row};
+use crate::support::{Fixture, S, three_in_a_row};
 
 #[test]
 fn a_service_that_answers_one_call_in_ten_is_protected_from_callers_that_leave_early() {
@@ -26,13 +26,14 @@ crate::needs_rule!(pool_timeouts, an_exhausted_connection_pool_does_not_cost_the
 
 #[test]
 fn a_process_that_exits_with_open_long_polls_does_not_cost_its_successor_calls() {
-    let mut stand = Stand::new(three_in_a_row());
-    let (began, polls) = (stand.now, [(); 3].map(|()| stand.permit(S)));
-    assert!((0..20).all(|_| stand.wait_ms(100).call_of(S, &success())));
+    let mut fixture = Fixture::new(three_in_a_row());
+    let (began, polls) = (fixture.now, [(); 3].map(|()| fixture.permit(S)));
+    assert!((0..20).all(|_| fixture.wait_ms(100).call_of(S, &success())));
     for poll in polls {
-        let discount = Discount::of_exit(stand.registry.services().view(S).unwrap(), stand.now, began, Some(stand.now));
-        stand.report(poll, discount.map_or(Outcome::Abandoned, |_| Outcome::Cancelled)).unwrap();
+        let discount =
+            Discount::of_exit(fixture.registry.services().view(S).unwrap(), fixture.now, began, Some(fixture.now));
+        fixture.report(poll, discount.map_or(Outcome::Abandoned, |_| Outcome::Cancelled)).unwrap();
     }
-    assert_eq!((0..10).filter(|_| !stand.wait_ms(100).call_of(S, &success())).count(), 0);
+    assert_eq!((0..10).filter(|_| !fixture.wait_ms(100).call_of(S, &success())).count(), 0);
 }
 crate::needs_rule!(exits, a_process_that_exits_with_open_long_polls_does_not_cost_its_successor_calls);

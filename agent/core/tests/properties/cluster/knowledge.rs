@@ -5,32 +5,32 @@ use std::time::Duration;
 use breaker_core::breaker::state::StateKind;
 use breaker_core::calls::spans::{Span, Spans};
 use breaker_core::cluster::peers::Channel;
-use breaker_core::digest::{PeerReport, Phase, Stay};
+use breaker_core::digest::{Participation, PeerReport, Phase};
 use breaker_core::outcome::Outcome;
 use breaker_core::policy::Policy;
 use breaker_core::recovery::probes::Probes;
 use proptest::prelude::*;
 
-use super::strategies::{any_digest, any_peer_reports, any_stay, busy, service};
+use super::strategies::{any_digest, any_participation, any_peer_reports, busy, service};
 use super::world::{id, registry_settings, settings};
-use crate::support::{S, Stand};
+use crate::support::{Fixture, S};
 
 const ME: usize = 50;
 
-fn host() -> Stand {
-    Stand::with(Policy::default(), registry_settings(settings(ME)))
+fn host() -> Fixture {
+    Fixture::with(Policy::default(), registry_settings(settings(ME)))
 }
 
-fn receive(stand: &mut Stand, peer_report: &PeerReport) {
-    stand.context(|registry, context| registry.receive(context, peer_report, Channel::State));
+fn receive(fixture: &mut Fixture, peer_report: &PeerReport) {
+    fixture.context(|registry, context| registry.receive(context, peer_report, Channel::State));
 }
 
 /// Delivers each testimony at its time, aged by its time in transit.
-fn tell(stand: &mut Stand, told: &[(u64, &(u64, PeerReport))]) {
+fn tell(fixture: &mut Fixture, told: &[(u64, &(u64, PeerReport))]) {
     for (at, (made, peer_report)) in told {
-        stand.at_ms(*at);
+        fixture.at_ms(*at);
         let age = Duration::from_millis(at - made);
-        receive(stand, &PeerReport { age, ..peer_report.clone() });
+        receive(fixture, &PeerReport { age, ..peer_report.clone() });
     }
 }
 
@@ -50,32 +50,32 @@ proptest! {
         let mut all: Vec<_> = all.map(|(one, delay)| ((one.0 + delay).min(3_100), one)).collect();
         all.sort_by_key(|(at, _)| *at);
         tell(&mut muddled, &all);
-        for stand in [&mut on_time, &mut muddled] {
-            stand.at_ms(3_200);
+        for fixture in [&mut on_time, &mut muddled] {
+            fixture.at_ms(3_200);
         }
         prop_assert_eq!(on_time.registry.cluster_view(on_time.now, S), muddled.registry.cluster_view(muddled.now, S));
         prop_assert_eq!(on_time.ask(S), muddled.ask(S));
-        let opening = |stand: &Stand| stand.registry.services().opening_view(stand.now, S);
-        prop_assert_eq!(opening(&on_time), opening(&muddled));
+        let cluster_trip = |fixture: &Fixture| fixture.registry.services().cluster_trip_view(fixture.now, S);
+        prop_assert_eq!(cluster_trip(&on_time), cluster_trip(&muddled));
     }
 
     // Without promises, so that being in an opening does not excuse a host's silence either.
     #[test]
     fn being_in_an_opening_adds_nothing_to_the_evidence(
         told in any_peer_reports(6),
-        stays in prop::collection::vec(prop::option::of(any_stay()), 30),
+        participations in prop::collection::vec(prop::option::of(any_participation()), 30),
     ) {
         let [mut without, mut with] = [host(), host()];
-        for ((made, peer_report), stay) in told.iter().zip(stays.iter().cycle()) {
+        for ((made, peer_report), participation) in told.iter().zip(participations.iter().cycle()) {
             let mut bare = peer_report.clone();
-            bare.digest.stay = None;
-            let told = PeerReport { digest: breaker_core::digest::FailureDigest { stay: *stay, ..bare.digest.clone() }, ..bare.clone() };
+            bare.digest.participation = None;
+            let told = PeerReport { digest: breaker_core::digest::FailureDigest { participation: *participation, ..bare.digest.clone() }, ..bare.clone() };
             without.at_ms(*made);
             with.at_ms(*made);
             receive(&mut without, &bare);
             receive(&mut with, &told);
         }
-        let judged = |stand: &Stand| stand.registry.cluster_view(stand.now, S).expect("spoken of").judgement;
+        let judged = |fixture: &Fixture| fixture.registry.cluster_view(fixture.now, S).expect("spoken of").judgement;
         prop_assert_eq!(judged(&without).trips, judged(&with).trips);
         prop_assert_eq!(judged(&without).failed, judged(&with).failed);
     }
@@ -86,20 +86,20 @@ proptest! {
         others in 0_usize..5,
         rate in prop_oneof![Just(0_u32), Just(10_000), Just(1_000_000)],
     ) {
-        let mut stand = host();
+        let mut fixture = host();
         for (sequence, (wait, digest)) in told.into_iter().enumerate() {
-            stand.wait_ms(wait);
+            fixture.wait_ms(wait);
             for other in 1..=others {
-                stand.context(|registry, context| registry.receive_status(context, &id(other), 1, busy(10_000)));
+                fixture.context(|registry, context| registry.receive_status(context, &id(other), 1, busy(10_000)));
                 let alive = PeerReport { host: id(other), incarnation: 1, age: Duration::ZERO, digest: quiet(sequence) };
-                receive(&mut stand, &alive);
+                receive(&mut fixture, &alive);
             }
-            stand.context(|registry, context| registry.receive_status(context, &id(0), 1, busy(rate)));
+            fixture.context(|registry, context| registry.receive_status(context, &id(0), 1, busy(rate)));
             let digest = breaker_core::digest::FailureDigest { sequence: sequence as u64, ..digest };
-            receive(&mut stand, &PeerReport { host: id(0), incarnation: 1, age: Duration::ZERO, digest });
-            prop_assert!(stand.call(S, Outcome::Success), "refused: {:?}", stand.notices);
+            receive(&mut fixture, &PeerReport { host: id(0), incarnation: 1, age: Duration::ZERO, digest });
+            prop_assert!(fixture.call(S, Outcome::Success), "refused: {:?}", fixture.notices);
         }
-        prop_assert!(stand.notices.is_empty(), "{:?}", stand.notices);
+        prop_assert!(fixture.notices.is_empty(), "{:?}", fixture.notices);
     }
 
     #[test]
@@ -109,8 +109,8 @@ proptest! {
     ) {
         let [mut alone, mut among] = [host(), host()];
         for ((made, peer_report), good) in told.iter().zip(outcomes.iter().cycle()) {
-            for stand in [&mut alone, &mut among] {
-                stand.at_ms(*made);
+            for fixture in [&mut alone, &mut among] {
+                fixture.at_ms(*made);
             }
             receive(&mut among, peer_report);
             // Once in an opening it makes no calls, and begins anew when it leaves it.
@@ -120,7 +120,7 @@ proptest! {
             let outcome = if *good { Outcome::Success } else { Outcome::Failure };
             alone.report_unasked(S, outcome);
             among.report_unasked(S, outcome);
-            let spans = |stand: &mut Stand| stand.registry.digests(stand.now, 9).first().map(|digest| digest.spans);
+            let spans = |fixture: &mut Fixture| fixture.registry.digests(fixture.now, 9).first().map(|digest| digest.spans);
             if among.notices.is_empty() {
                 prop_assert_eq!(spans(&mut alone), spans(&mut among));
             }
@@ -133,66 +133,78 @@ fn quiet(sequence: usize) -> breaker_core::digest::FailureDigest {
     breaker_core::digest::FailureDigest { sequence: sequence as u64, ..digest }
 }
 
-fn failing(host: usize, sequence: u64, stay: Option<Stay>) -> PeerReport {
+fn failing(host: usize, sequence: u64, participation: Option<Participation>) -> PeerReport {
     let spans: Spans = [Span { calls: 100, failed: 100 }; 7];
-    let digest = breaker_core::digest::FailureDigest { spans, stay, ..quiet(sequence as usize) };
+    let digest = breaker_core::digest::FailureDigest { spans, participation, ..quiet(sequence as usize) };
     PeerReport { host: id(host), incarnation: 1, age: Duration::ZERO, digest }
 }
 
 #[test]
 fn what_is_said_about_oneself_is_dropped() {
-    let mut stand = host();
-    receive(&mut stand, &failing(ME, 9, None));
-    stand.context(|registry, context| registry.receive_status(context, &id(ME), 9, busy(5)));
-    assert_eq!(stand.registry.cluster_view(stand.now, S), None);
+    let mut fixture = host();
+    receive(&mut fixture, &failing(ME, 9, None));
+    fixture.context(|registry, context| registry.receive_status(context, &id(ME), 9, busy(5)));
+    assert_eq!(fixture.registry.cluster_view(fixture.now, S), None);
 }
 
 #[test]
 fn a_service_nobody_asked_for_here_is_known_and_judged_on_its_first_ask() {
-    let mut stand = host();
+    let mut fixture = host();
     for peer in 1..=3 {
-        receive(&mut stand, &failing(peer, 1, None));
+        receive(&mut fixture, &failing(peer, 1, None));
     }
-    assert!(stand.registry.services().view(S).is_none());
-    assert!(stand.registry.cluster_view(stand.now, S).expect("spoken of").judgement.trips);
-    assert_eq!(stand.registry.peers().services_after(None).collect::<Vec<_>>(), [&service()]);
-    let refusal = stand.refused(S);
+    assert!(fixture.registry.services().view(S).is_none());
+    assert!(fixture.registry.cluster_view(fixture.now, S).expect("spoken of").judgement.trips);
+    assert_eq!(fixture.registry.peers().services_after(None).collect::<Vec<_>>(), [&service()]);
+    let refusal = fixture.rejected(S);
     assert_eq!((refusal.state, refusal.reason.code()), (StateKind::Open, "cluster_opened"));
-    let opening = stand.registry.services().opening_view(stand.now, S).expect("in an opening");
-    assert!(opening.on_hearsay);
+    let cluster_trip = fixture.registry.services().cluster_trip_view(fixture.now, S).expect("in an opening");
+    assert!(cluster_trip.on_peer_reports);
 }
 
 // When thousands of stays end at once, some hosts learn of the beginning after the end.
 #[test]
 fn what_one_peer_has_closed_is_not_adopted_any_more_and_another_opening_is() {
-    let in_it = |number, phase| Some(Stay { number, phase, age: Duration::ZERO, probes: Probes::default() });
-    let tell = |stand: &mut Stand, peer, number, phase| {
+    let in_it = |number, phase| Some(Participation { number, phase, age: Duration::ZERO, probes: Probes::default() });
+    let tell = |fixture: &mut Fixture, peer, number, phase| {
         let mut told = failing(peer, 1, in_it(number, phase));
         told.digest.spans = Spans::default();
-        receive(stand, &told);
+        receive(fixture, &told);
     };
-    let mut stand = host();
-    stand.call(S, Outcome::Success);
-    tell(&mut stand, 1, 4, Phase::Closed);
-    (2..=5).for_each(|peer| tell(&mut stand, peer, 4, Phase::Open));
-    assert_eq!(stand.registry.services().opening_view(stand.now, S), None);
-    (6..=15).for_each(|peer| tell(&mut stand, peer, 5, Phase::Open));
-    assert_eq!(stand.registry.services().opening_view(stand.now, S).map(|opening| opening.stay.number), Some(5));
+    let mut fixture = host();
+    fixture.call(S, Outcome::Success);
+    tell(&mut fixture, 1, 4, Phase::Closed);
+    (2..=5).for_each(|peer| tell(&mut fixture, peer, 4, Phase::Open));
+    assert_eq!(fixture.registry.services().cluster_trip_view(fixture.now, S), None);
+    (6..=15).for_each(|peer| tell(&mut fixture, peer, 5, Phase::Open));
+    assert_eq!(
+        fixture
+            .registry
+            .services()
+            .cluster_trip_view(fixture.now, S)
+            .map(|cluster_trip| cluster_trip.participation.number),
+        Some(5)
+    );
 }
 
 // Most are cut off from the service, and the others call so much that this host has no call in the judged span.
 #[test]
 fn who_has_reached_the_service_since_most_entered_an_opening_does_not_adopt_it() {
-    let stay = Stay { number: 4, phase: Phase::HalfOpen, age: Duration::from_secs(3), probes: Probes::default() };
+    let participation =
+        Participation { number: 4, phase: Phase::HalfOpen, age: Duration::from_secs(3), probes: Probes::default() };
     for (called_at, adopted) in [(9_500, None), (5_000, Some(4))] {
-        let mut stand = host();
-        stand.at_ms(called_at).calls(S, Outcome::Success, 4).at_ms(10_000);
+        let mut fixture = host();
+        fixture.at_ms(called_at).calls(S, Outcome::Success, 4).at_ms(10_000);
         for peer in 1..=8 {
-            let mut told = failing(peer, 1, (peer > 3).then_some(stay));
+            let mut told = failing(peer, 1, (peer > 3).then_some(participation));
             told.digest.spans = if peer > 3 { Spans::default() } else { [Span { calls: 100, failed: 1 }; 7] };
-            receive(&mut stand, &told);
+            receive(&mut fixture, &told);
         }
-        let number = stand.registry.services().opening_view(stand.now, S).map(|opening| opening.stay.number);
+        let number = fixture
+            .registry
+            .services()
+            .cluster_trip_view(fixture.now, S)
+            .map(|cluster_trip| cluster_trip.participation.number);
         assert_eq!(number, adopted, "called at {called_at} ms");
     }
 }
@@ -201,16 +213,21 @@ fn who_has_reached_the_service_since_most_entered_an_opening_does_not_adopt_it()
 #[test]
 fn as_many_as_judge_together_are_joined_and_two_where_own_calls_fail() {
     let joins = |there: usize, outcome: Outcome| {
-        let mut stand = host();
-        stand.call(S, outcome);
-        let stay = Stay { number: 4, phase: Phase::Open, age: Duration::ZERO, probes: Probes::default() };
-        let words = (1..=10).map(|peer| (peer, 1, None)).chain((1..=there).map(|peer| (peer, 2, Some(stay))));
-        for (peer, sequence, stay) in words {
-            let mut told = failing(peer, sequence, stay);
+        let mut fixture = host();
+        fixture.call(S, outcome);
+        let participation =
+            Participation { number: 4, phase: Phase::Open, age: Duration::ZERO, probes: Probes::default() };
+        let words = (1..=10).map(|peer| (peer, 1, None)).chain((1..=there).map(|peer| (peer, 2, Some(participation))));
+        for (peer, sequence, participation) in words {
+            let mut told = failing(peer, sequence, participation);
             told.digest.spans = Spans::default();
-            receive(&mut stand, &told);
+            receive(&mut fixture, &told);
         }
-        stand.registry.services().opening_view(stand.now, S).map(|opening| opening.stay.number)
+        fixture
+            .registry
+            .services()
+            .cluster_trip_view(fixture.now, S)
+            .map(|cluster_trip| cluster_trip.participation.number)
     };
     assert_eq!(joins(3, Outcome::Success), None, "four of eleven are enough");
     assert_eq!(joins(4, Outcome::Success), Some(4));
@@ -221,27 +238,31 @@ fn as_many_as_judge_together_are_joined_and_two_where_own_calls_fail() {
 /// The peer stopped calling when it entered, so its failures have left the judged span when its report arrives late.
 #[test]
 fn a_failing_host_adopts_the_opening_of_the_only_other_caller() {
-    let stay = Stay { number: 4, phase: Phase::Open, age: Duration::ZERO, probes: Probes::default() };
+    let participation = Participation { number: 4, phase: Phase::Open, age: Duration::ZERO, probes: Probes::default() };
     for (outcome, adopted) in [(Outcome::Failure, Some(4)), (Outcome::Success, None)] {
-        let mut stand = host();
-        let mut report = failing(1, 1, Some(stay));
+        let mut fixture = host();
+        let mut report = failing(1, 1, Some(participation));
         report.digest.spans = Spans::default();
-        receive(&mut stand, &report);
-        stand.wait_ms(300).calls(S, outcome, 2);
-        let number = stand.registry.services().opening_view(stand.now, S).map(|opening| opening.stay.number);
+        receive(&mut fixture, &report);
+        fixture.wait_ms(300).calls(S, outcome, 2);
+        let number = fixture
+            .registry
+            .services()
+            .cluster_trip_view(fixture.now, S)
+            .map(|cluster_trip| cluster_trip.participation.number);
         assert_eq!(number, adopted, "{outcome:?}");
     }
 }
 
 /// A host that has called the service once, and `others` other services nine times.
-fn host_that_calls_more_often(others: usize) -> Stand {
-    let mut stand = host();
-    stand.call(S, Outcome::Success);
+fn host_that_calls_more_often(others: usize) -> Fixture {
+    let mut fixture = host();
+    fixture.call(S, Outcome::Success);
     for other in 0..others {
-        stand.calls(&format!("other-{other}"), Outcome::Success, 9);
+        fixture.calls(&format!("other-{other}"), Outcome::Success, 9);
     }
-    stand.registry.digests(stand.now, 9);
-    stand
+    fixture.registry.digests(fixture.now, 9);
+    fixture
 }
 
 // No host publishes a rate for it, because all call a hundred others more often. So two broken hosts seem to be the
@@ -249,26 +270,37 @@ fn host_that_calls_more_often(others: usize) -> Stand {
 #[test]
 fn on_a_service_among_the_least_called_of_many_nobody_is_followed_until_an_own_call_fails() {
     for (others, followed) in [(99, true), (100, false)] {
-        let mut stand = host_that_calls_more_often(others);
-        (1..=3).for_each(|peer| receive(&mut stand, &failing(peer, 1, None)));
-        let number =
-            |stand: &Stand| stand.registry.services().opening_view(stand.now, S).map(|opening| opening.stay.number);
-        assert_eq!(number(&stand).is_some(), followed, "beside {others}");
-        stand.call(S, Outcome::Failure);
-        assert_eq!(number(&stand), Some(1), "beside {others}");
+        let mut fixture = host_that_calls_more_often(others);
+        (1..=3).for_each(|peer| receive(&mut fixture, &failing(peer, 1, None)));
+        let number = |fixture: &Fixture| {
+            fixture
+                .registry
+                .services()
+                .cluster_trip_view(fixture.now, S)
+                .map(|cluster_trip| cluster_trip.participation.number)
+        };
+        assert_eq!(number(&fixture).is_some(), followed, "beside {others}");
+        fixture.call(S, Outcome::Failure);
+        assert_eq!(number(&fixture), Some(1), "beside {others}");
     }
 }
 
 #[test]
 fn in_an_opening_of_such_a_service_a_host_goes_on_with_the_others_when_its_own_failures_are_long_over() {
-    let mut stand = host_that_calls_more_often(100);
-    stand.call(S, Outcome::Failure);
-    (1..=3).for_each(|peer| receive(&mut stand, &failing(peer, 1, None)));
-    let number =
-        |stand: &Stand| stand.registry.services().opening_view(stand.now, S).map(|opening| opening.stay.number);
-    assert_eq!(number(&stand), Some(1));
-    let stay = Stay { number: 5, phase: Phase::HalfOpen, age: Duration::ZERO, probes: Probes::default() };
-    stand.at_ms(70_000);
-    (1..=3).for_each(|peer| receive(&mut stand, &failing(peer, 2, Some(stay))));
-    assert_eq!(number(&stand), Some(5));
+    let mut fixture = host_that_calls_more_often(100);
+    fixture.call(S, Outcome::Failure);
+    (1..=3).for_each(|peer| receive(&mut fixture, &failing(peer, 1, None)));
+    let number = |fixture: &Fixture| {
+        fixture
+            .registry
+            .services()
+            .cluster_trip_view(fixture.now, S)
+            .map(|cluster_trip| cluster_trip.participation.number)
+    };
+    assert_eq!(number(&fixture), Some(1));
+    let participation =
+        Participation { number: 5, phase: Phase::HalfOpen, age: Duration::ZERO, probes: Probes::default() };
+    fixture.at_ms(70_000);
+    (1..=3).for_each(|peer| receive(&mut fixture, &failing(peer, 2, Some(participation))));
+    assert_eq!(number(&fixture), Some(5));
 }

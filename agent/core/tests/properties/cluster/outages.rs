@@ -146,7 +146,7 @@ fn a_newcomer_adopts_what_most_are_in_on_its_first_ask() {
     world.still.clear();
     world.run_to(3_900, |_, _| {});
     assert_eq!(world.number(5, S), None);
-    assert!(matches!(world.hosts[5].refused(S).state, StateKind::Open | StateKind::HalfOpen));
+    assert!(matches!(world.hosts[5].rejected(S).state, StateKind::Open | StateKind::HalfOpen));
     assert_eq!(world.number(5, S), Some(1));
 }
 
@@ -159,7 +159,7 @@ fn an_adopted_opening_counts_the_hosts_of_the_judged_zone() {
     outage(&mut world, 3_200, 3_200);
     world.still.clear();
     world.run_to(3_900, |_, _| {});
-    world.hosts[9].refused(S);
+    world.hosts[9].rejected(S);
     let reason = world.hosts[9].registry.services().view(S).unwrap().breaker.reason().unwrap().to_string();
     assert!(reason.starts_with("open on 3 of "), "{reason}");
 }

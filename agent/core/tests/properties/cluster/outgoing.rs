@@ -6,123 +6,127 @@ use breaker_core::outcome::{Call, Origin, Outcome};
 use breaker_core::policy::Policy;
 
 use super::world::{registry_settings, settings};
-use crate::support::{S, Stand, local_override};
+use crate::support::{Fixture, S, local_override};
 
-fn host() -> Stand {
-    Stand::with(Policy::default(), registry_settings(settings(50)))
+fn host() -> Fixture {
+    Fixture::with(Policy::default(), registry_settings(settings(50)))
 }
 
-fn urgencies(stand: &mut Stand) -> Vec<Urgency> {
-    std::mem::take(&mut stand.effects.alerts).iter().map(|alert| alert.urgency).collect()
+fn urgencies(fixture: &mut Fixture) -> Vec<Urgency> {
+    std::mem::take(&mut fixture.effects.alerts).iter().map(|alert| alert.urgency).collect()
 }
 
-fn rates(stand: &mut Stand) -> Vec<u32> {
-    stand.registry.digests(stand.now, 9);
-    stand.registry.cluster().status().rates.iter().map(|(_, rate)| *rate).collect()
+fn rates(fixture: &mut Fixture) -> Vec<u32> {
+    fixture.registry.digests(fixture.now, 9);
+    fixture.registry.cluster().status().rates.iter().map(|(_, rate)| *rate).collect()
 }
 
 #[test]
 fn a_first_failure_is_lone_a_second_is_failing_and_a_trip_is_a_place() {
-    let mut stand = host();
-    stand.call(S, Outcome::Failure);
-    assert_eq!(urgencies(&mut stand), [Urgency::Lone]);
-    stand.wait_ms(4).call(S, Outcome::Failure);
-    assert_eq!(urgencies(&mut stand), [], "told a moment ago");
-    stand.wait_ms(1).call(S, Outcome::Failure);
-    assert_eq!(urgencies(&mut stand), [Urgency::Failing]);
-    stand.wait_ms(10).call(S, Outcome::Success);
-    stand.call(S, Outcome::Failure);
-    assert_eq!(urgencies(&mut stand), [Urgency::Lone]);
-    stand.wait_ms(10).calls(S, Outcome::Failure, 9);
-    assert_eq!(stand.state(S), StateKind::Open);
-    assert_eq!(urgencies(&mut stand), [Urgency::Failing, Urgency::Opening]);
+    let mut fixture = host();
+    fixture.call(S, Outcome::Failure);
+    assert_eq!(urgencies(&mut fixture), [Urgency::Lone]);
+    fixture.wait_ms(4).call(S, Outcome::Failure);
+    assert_eq!(urgencies(&mut fixture), [], "told a moment ago");
+    fixture.wait_ms(1).call(S, Outcome::Failure);
+    assert_eq!(urgencies(&mut fixture), [Urgency::Failing]);
+    fixture.wait_ms(10).call(S, Outcome::Success);
+    fixture.call(S, Outcome::Failure);
+    assert_eq!(urgencies(&mut fixture), [Urgency::Lone]);
+    fixture.wait_ms(10).calls(S, Outcome::Failure, 9);
+    assert_eq!(fixture.state(S), StateKind::Open);
+    assert_eq!(urgencies(&mut fixture), [Urgency::Failing, Urgency::Trip]);
 }
 
 #[test]
 fn failures_of_the_hosts_own_making_are_told_to_nobody_and_do_not_make_it_stand() {
-    let mut stand = host();
+    let mut fixture = host();
     let own = Call { origin: Origin::Host, ..Call::of(Outcome::Failure) };
     for _ in 0..10 {
-        stand.call_of(S, &own);
+        fixture.call_of(S, &own);
     }
-    assert_eq!(stand.state(S), StateKind::Open);
-    assert_eq!(urgencies(&mut stand), []);
-    let digests = stand.registry.digests(stand.now, 9);
-    assert!(!digests[0].flags.standing && digests[0].spans[6].calls == 0);
+    assert_eq!(fixture.state(S), StateKind::Open);
+    assert_eq!(urgencies(&mut fixture), []);
+    let digests = fixture.registry.digests(fixture.now, 9);
+    assert!(!digests[0].flags.tripped && digests[0].spans[6].calls == 0);
 }
 
 #[test]
 fn every_digest_has_a_higher_sequence() {
-    let mut stand = host();
-    stand.call(S, Outcome::Failure);
-    let first = stand.effects.alerts[0].digest.sequence;
-    let second = stand.registry.digests(stand.now, 9)[0].sequence;
-    let third = stand.registry.digests(stand.now, 9)[0].sequence;
+    let mut fixture = host();
+    fixture.call(S, Outcome::Failure);
+    let first = fixture.effects.alerts[0].digest.sequence;
+    let second = fixture.registry.digests(fixture.now, 9)[0].sequence;
+    let third = fixture.registry.digests(fixture.now, 9)[0].sequence;
     assert!(first < second && second < third);
 }
 
 #[test]
 fn a_promise_that_is_not_kept_is_withdrawn_and_made_again_when_it_is() {
-    let mut stand = host();
+    let mut fixture = host();
     for _ in 0..400 {
-        stand.wait_ms(10).call(S, Outcome::Success);
+        fixture.wait_ms(10).call(S, Outcome::Success);
     }
-    assert!(rates(&mut stand)[0] > 50_000, "a hundred a second");
+    assert!(rates(&mut fixture)[0] > 50_000, "a hundred a second");
     for _ in 0..9 {
-        stand.wait_ms(100).call(S, Outcome::Failure);
+        fixture.wait_ms(100).call(S, Outcome::Failure);
     }
-    assert_eq!(stand.registry.cluster().status().rates.len(), 0, "withdrawn without waiting for the next making");
+    assert_eq!(fixture.registry.cluster().status().rates.len(), 0, "withdrawn without waiting for the next making");
     for _ in 0..400 {
-        stand.wait_ms(10).call(S, Outcome::Success);
+        fixture.wait_ms(10).call(S, Outcome::Success);
     }
-    assert_eq!(rates(&mut stand).len(), 1);
+    assert_eq!(rates(&mut fixture).len(), 1);
 }
 
 // Two calls a second promise 32 in 65 s, and a host that has called for ten has not broken that.
 #[test]
 fn a_host_that_has_just_begun_keeps_what_it_promises() {
-    let mut stand = host();
+    let mut fixture = host();
     for second in 1..=60 {
         for _ in 0..2 {
-            stand.wait_ms(500).call(S, Outcome::Success);
+            fixture.wait_ms(500).call(S, Outcome::Success);
         }
-        assert!(second < 4 || rates(&mut stand).len() == 1, "after {second} s");
+        assert!(second < 4 || rates(&mut fixture).len() == 1, "after {second} s");
     }
 }
 
 #[test]
 fn a_service_that_falls_silent_is_promised_no_longer() {
-    let mut stand = host();
+    let mut fixture = host();
     for _ in 0..400 {
-        stand.wait_ms(10).call(S, Outcome::Success);
+        fixture.wait_ms(10).call(S, Outcome::Success);
     }
-    assert_eq!(rates(&mut stand).len(), 1);
-    stand.wait_ms(1_500);
-    assert_eq!(rates(&mut stand).len(), 0);
+    assert_eq!(rates(&mut fixture).len(), 1);
+    fixture.wait_ms(1_500);
+    assert_eq!(rates(&mut fixture).len(), 0);
 }
 
 #[test]
 fn what_an_operator_lets_through_or_refuses_is_neither_promised_nor_told() {
     for action in [Action::Disable(local_override(None)), Action::ForceOpen(local_override(None))] {
-        let mut stand = host();
+        let mut fixture = host();
         for _ in 0..400 {
-            stand.wait_ms(10).call(S, Outcome::Success);
+            fixture.wait_ms(10).call(S, Outcome::Success);
         }
-        stand.call(S, Outcome::Failure);
-        stand.operate(S, action);
-        assert_eq!(stand.registry.digests(stand.now, 9), []);
-        assert_eq!(rates(&mut stand).len(), 0);
+        fixture.call(S, Outcome::Failure);
+        fixture.operate(S, action);
+        assert_eq!(fixture.registry.digests(fixture.now, 9), []);
+        assert_eq!(rates(&mut fixture).len(), 0);
     }
 }
 
 #[test]
 fn a_service_that_only_measures_testifies_like_a_closed_one() {
-    let mut stand = host();
-    stand.operate(S, Action::MetricsOnly(local_override(None)));
-    stand.calls(S, Outcome::Failure, 2);
-    let digests = stand.registry.digests(stand.now, 9);
+    let mut fixture = host();
+    fixture.operate(S, Action::MetricsOnly(local_override(None)));
+    fixture.calls(S, Outcome::Failure, 2);
+    let digests = fixture.registry.digests(fixture.now, 9);
     assert_eq!(
-        (digests[0].state, digests[0].spans[6].failed, digests[0].stay.map(|stay| stay.phase)),
+        (
+            digests[0].state,
+            digests[0].spans[6].failed,
+            digests[0].participation.map(|participation| participation.phase)
+        ),
         (StateKind::Closed, 2, None::<Phase>)
     );
 }
@@ -132,13 +136,13 @@ fn a_service_that_only_measures_testifies_like_a_closed_one() {
 #[test]
 fn a_long_gone_failure_is_told_no_more() {
     for failed_at in [0, 16_380] {
-        let mut stand = host();
-        stand.at_ms(failed_at).call(S, Outcome::Failure);
-        stand.at_ms(73_728);
-        assert_eq!(stand.registry.digests(stand.now, 9).len(), 1, "failed at {failed_at} ms");
-        stand.wait_ms(4);
-        assert_eq!(stand.registry.digests(stand.now, 9).len(), 0, "failed at {failed_at} ms");
-        stand.advance();
-        assert_eq!(stand.registry.deadline(), None, "at rest it wakes for nothing");
+        let mut fixture = host();
+        fixture.at_ms(failed_at).call(S, Outcome::Failure);
+        fixture.at_ms(73_728);
+        assert_eq!(fixture.registry.digests(fixture.now, 9).len(), 1, "failed at {failed_at} ms");
+        fixture.wait_ms(4);
+        assert_eq!(fixture.registry.digests(fixture.now, 9).len(), 0, "failed at {failed_at} ms");
+        fixture.advance();
+        assert_eq!(fixture.registry.deadline(), None, "at rest it wakes for nothing");
     }
 }

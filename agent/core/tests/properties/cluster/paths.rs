@@ -4,10 +4,10 @@ use breaker_core::breaker::state::{Action, StateKind};
 use breaker_core::outcome::Outcome;
 
 use super::world::{World, registry_settings, settings, without_ramp};
-use crate::support::{Stand, local_override};
+use crate::support::{Fixture, local_override};
 
-fn failed(stand: &mut Stand, name: &str) -> u32 {
-    let digests = stand.registry.digests(stand.now, 99);
+fn failed(fixture: &mut Fixture, name: &str) -> u32 {
+    let digests = fixture.registry.digests(fixture.now, 99);
     digests.iter().find(|digest| digest.service.as_str() == name).map_or(0, |digest| digest.spans[6].failed)
 }
 
@@ -41,21 +41,21 @@ fn what_a_child_takes_along_leaves_the_testimony_above_it_once() {
     policy.conditions.error_rate = None;
     let mut patient = policy.clone();
     patient.conditions.failure_threshold = Some(100);
-    let mut stand = Stand::with(patient, registry_settings(settings(0)))
+    let mut fixture = Fixture::with(patient, registry_settings(settings(0)))
         .policy_for("p/a", policy.clone())
         .policy_for("p/a/x", policy);
     for name in ["p/b", "p/b", "p/c", "p/a/y", "p/a", "p/a"] {
-        stand.report_unasked(name, Outcome::Failure);
+        fixture.report_unasked(name, Outcome::Failure);
     }
     // Each without the child that failed most.
-    assert_eq!([failed(&mut stand, "p"), failed(&mut stand, "p/a")], [3, 2]);
+    assert_eq!([failed(&mut fixture, "p"), failed(&mut fixture, "p/a")], [3, 2]);
     // The fourth trips p/a: all that came through it leaves p.
-    stand.report_unasked("p/a", Outcome::Failure);
-    assert_eq!(stand.state("p/a"), StateKind::Open);
-    assert_eq!([failed(&mut stand, "p"), failed(&mut stand, "p/a")], [1, 3]);
+    fixture.report_unasked("p/a", Outcome::Failure);
+    assert_eq!(fixture.state("p/a"), StateKind::Open);
+    assert_eq!([failed(&mut fixture, "p"), failed(&mut fixture, "p/a")], [1, 3]);
     // A child of what has left already takes nothing with it when it trips in turn.
-    stand.open("p/a/y");
-    assert_eq!(failed(&mut stand, "p"), 1);
+    fixture.open("p/a/y");
+    assert_eq!(failed(&mut fixture, "p"), 1);
 }
 
 /// It fails on every host, and never often enough to open: an operator has seen to that.

@@ -122,7 +122,7 @@ enum Event {
 impl Pools {
     pub(crate) fn new(hosts: usize, policy: &Policy, seed: u64) -> Self {
         let mut world =
-            World::with(hosts, policy, |cluster| (cluster.recovery_timeout, cluster.shortest_span) = OPENINGS);
+            World::with(hosts, policy, |cluster| (cluster.recovery_timeout, cluster.shortest_span) = CLUSTER_TRIPS);
         world.step_ms = STEP;
         world.hosts.iter_mut().zip(1..).for_each(|(host, number)| host.rng = Dice::new(seed * 1_000 + number));
         Self {
@@ -335,4 +335,4 @@ const STEP: u64 = 2;
 const LONG_POLL: u64 = 8_000;
 
 /// The agent's defaults for the wait of an opening and for the shortest judged span.
-const OPENINGS: (Duration, usize) = (Duration::from_millis(100), 0);
+const CLUSTER_TRIPS: (Duration, usize) = (Duration::from_millis(100), 0);

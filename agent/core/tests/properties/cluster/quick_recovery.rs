@@ -73,7 +73,7 @@ fn a_caller_that_sleeps_for_the_hint_gets_a_probe_then() {
         let host = &mut Load::steady(1, &[(S, 40.0)], 1).world.hosts.remove(0);
         while host.call_of(S, &failure(kind)) {}
         for _ in 0..200 {
-            let hint = host.refused(S).retry_after.unwrap().as_millis() as u64;
+            let hint = host.rejected(S).retry_after.unwrap().as_millis() as u64;
             assert!(hint <= longest_ms && !host.wait_ms(hint - 1).would_allow(S), "{kind}: {hint} ms");
             assert!(host.wait_ms(2).call_of(S, &failure(kind)), "{kind}");
         }
@@ -91,8 +91,8 @@ fn the_hint_covers_a_retry_after_and_the_written_wait_of_a_child() {
     for name in ["api/quote", "api"] {
         while host.call_of(name, &failure("connection_refused")) {}
     }
-    assert!(host.refused("api").retry_after < Some(Duration::from_secs(1)));
-    assert!(host.refused("api/quote").retry_after >= Some(Duration::from_secs(15)));
+    assert!(host.rejected("api").retry_after < Some(Duration::from_secs(1)));
+    assert!(host.rejected("api/quote").retry_after >= Some(Duration::from_secs(15)));
 }
 
 #[test]

@@ -5,7 +5,7 @@ use breaker_core::outcome::Outcome;
 use breaker_core::policy::{Policy, RampPlan, Rate};
 
 use super::world::{World, registry_settings, settings};
-use crate::support::{S, Stand};
+use crate::support::{Fixture, S};
 
 /// Calls of the first hosts, ten a second each, until then.
 fn calls(world: &mut World, until: u64, hosts: usize, outcome: Outcome) {
@@ -72,7 +72,7 @@ fn each_host_comes_back_as_its_own_policy_says() {
     let mut world = World::with(10, &Policy::default(), |_| {});
     for (host, ramp) in [(0, RampPlan::Off), (1, RampPlan::Steps([Rate::percent(70)].into()))] {
         let policy = Policy { ramp, ..Policy::default() };
-        world.hosts[host] = Stand::with(policy, registry_settings(settings(host)));
+        world.hosts[host] = Fixture::with(policy, registry_settings(settings(host)));
     }
     let world = back(world);
     assert_eq!(world.state(0, S), StateKind::Closed);

@@ -155,7 +155,7 @@ impl Shop {
 
     pub(crate) fn trips(&self) -> usize {
         let notices = self.world.hosts.iter().flat_map(|host| &host.notices);
-        notices.filter(|(_, notice)| notice.opening().is_some()).count()
+        notices.filter(|(_, notice)| notice.trip().is_some()).count()
     }
 
     /// Whether a breaker has closed after a trip or an overload.

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use breaker_core::breaker::state::StateKind;
 use breaker_core::calls::spans::{SPANS, Span, Spans};
-use breaker_core::digest::{FailureDigest, Flags, HostStatus, PeerReport, Phase, Stay};
+use breaker_core::digest::{FailureDigest, Flags, HostStatus, Participation, PeerReport, Phase};
 use breaker_core::name::ServiceName;
 use breaker_core::recovery::probes::Probes;
 use proptest::prelude::*;
@@ -29,25 +29,27 @@ pub(crate) fn any_spans() -> impl Strategy<Value = Spans> {
     })
 }
 
-pub(crate) fn any_stay() -> impl Strategy<Value = Stay> {
+pub(crate) fn any_participation() -> impl Strategy<Value = Participation> {
     let phase = prop_oneof![Just(Phase::Open), Just(Phase::HalfOpen), Just(Phase::Closed)];
     let probes = (0_u32..5, 0_u32..5, 0_u32..5, 0_u32..5);
-    (1_u64..6, phase, 0_u64..4_000, probes).prop_map(|(number, phase, age, (claimed, failed, failures, good))| Stay {
-        number,
-        phase,
-        age: Duration::from_millis(age),
-        probes: Probes { claimed, highest: claimed.max(failed), failed, failures, good, fastest_us: None },
+    (1_u64..6, phase, 0_u64..4_000, probes).prop_map(|(number, phase, age, (claimed, failed, failures, good))| {
+        Participation {
+            number,
+            phase,
+            age: Duration::from_millis(age),
+            probes: Probes { claimed, highest: claimed.max(failed), failed, failures, good, fastest_us: None },
+        }
     })
 }
 
 /// Any digest of a healthy or failing host that does not exclude itself from the evidence.
 pub(crate) fn any_digest() -> impl Strategy<Value = FailureDigest> {
     let state = prop_oneof![Just(StateKind::Closed), Just(StateKind::Open), Just(StateKind::HalfOpen)];
-    let said = (state, any_spans(), any::<(bool, bool)>(), prop::option::of(any_stay()));
-    said.prop_map(|(state, spans, (standing, wanted), stay)| FailureDigest {
+    let said = (state, any_spans(), any::<(bool, bool)>(), prop::option::of(any_participation()));
+    said.prop_map(|(state, spans, (tripped, wanted), participation)| FailureDigest {
         spans,
-        flags: Flags { standing, wanted, ..Flags::default() },
-        stay,
+        flags: Flags { tripped, wanted, ..Flags::default() },
+        participation,
         ..FailureDigest::of(service(), state)
     })
 }

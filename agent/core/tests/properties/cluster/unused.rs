@@ -30,7 +30,7 @@ fn last_reason(world: &World) -> &'static str {
     world.hosts[IDLE].changes().last().expect("it has changed").reason.code()
 }
 
-fn in_an_opening() -> World {
+fn in_a_cluster_trip() -> World {
     let mut world = world();
     world.calls_to(2_000, S, 100, |_| false);
     world.calls_to(4_000, S, 100, |_| true);
@@ -56,7 +56,7 @@ fn a_rare_caller_whose_calls_fail_keeps_its_breaker() {
         .unwrap();
     for until_ms in [15_000, 30_000] {
         others_call(&mut world, until_ms, Outcome::Success);
-        world.hosts[IDLE].refused(S);
+        world.hosts[IDLE].rejected(S);
     }
     others_call(&mut world, 45_000, Outcome::Success);
     assert_eq!(world.state(IDLE, S), StateKind::Open);
@@ -64,14 +64,14 @@ fn a_rare_caller_whose_calls_fail_keeps_its_breaker() {
 
 #[test]
 fn an_idle_host_stays_in_an_opening_while_the_outage_lasts() {
-    let mut world = in_an_opening();
+    let mut world = in_a_cluster_trip();
     others_call(&mut world, 200_000, Outcome::Failure);
     assert_eq!(world.number(IDLE, S), Some(1));
 }
 
 #[test]
 fn a_host_that_missed_the_end_of_an_opening_follows_later() {
-    let mut world = in_an_opening();
+    let mut world = in_a_cluster_trip();
     world.cut = (0..IDLE).flat_map(|host| [(host, IDLE), (IDLE, host)]).collect();
     others_call(&mut world, 40_000, Outcome::Success);
     assert_eq!((world.state(0, S), world.number(IDLE, S)), (StateKind::Closed, Some(1)));
@@ -88,7 +88,7 @@ fn a_host_that_missed_the_end_of_an_opening_follows_later() {
 #[test]
 #[ignore = "needs an optimized build"]
 fn idle_hosts_do_not_keep_each_other_in_an_opening() {
-    let mut world = in_an_opening();
+    let mut world = in_a_cluster_trip();
     world.step_ms = 500;
     world.run_to(3_620_000, |_, _| {});
     assert!(world.all_are(S, StateKind::Closed), "{:?}", world.states(S));

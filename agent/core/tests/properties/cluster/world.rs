@@ -13,18 +13,18 @@ use breaker_core::digest::{HostStatus, HostView, Liveness, PeerReport, Urgency};
 use breaker_core::breaker::state::StateKind;
 use breaker_core::cluster::peers::{Channel, PeerTimeouts};
 use breaker_core::cluster::{Authority, ClusterSettings};
-use breaker_core::guards::Guards;
 use breaker_core::name::{HostId, ServiceName};
 use breaker_core::outcome::Outcome;
 use breaker_core::policy::{Policy, RampPlan};
 use breaker_core::registry::Settings;
 use breaker_core::services::OpenEnds;
+use breaker_core::switches::RuleSwitches;
 use breaker_core::time::MonoTime;
 
-use crate::support::Stand;
+use crate::support::Fixture;
 
 pub(crate) struct World {
-    pub(crate) hosts: Vec<Stand>,
+    pub(crate) hosts: Vec<Fixture>,
     pub(crate) now: MonoTime,
     pub(crate) step_ms: u64,
     /// Directed links that drop everything.
@@ -70,7 +70,7 @@ pub(crate) fn settings(host: usize) -> ClusterSettings {
         shortest_span: 2,
         recovery_timeout: Duration::from_secs(2),
         reach: PeerTimeouts::of_gossip_every(Duration::from_millis(500)),
-        guards: Guards::ON,
+        switches: RuleSwitches::ON,
     }
 }
 
@@ -81,17 +81,17 @@ impl World {
 
     /// Hosts that probe only in their turn, so that the cluster's budget is exact.
     pub(crate) fn in_turn(hosts: usize) -> Self {
-        Self::with(hosts, &without_ramp(), |cluster| cluster.guards.own_probes = false)
+        Self::with(hosts, &without_ramp(), |cluster| cluster.switches.own_probes = false)
     }
 
     pub(crate) fn with(hosts: usize, policy: &Policy, change: impl Fn(&mut ClusterSettings)) -> Self {
-        let stand = |host: usize| {
+        let fixture = |host: usize| {
             let mut cluster = settings(host);
             change(&mut cluster);
-            Stand::with(policy.clone(), registry_settings(cluster))
+            Fixture::with(policy.clone(), registry_settings(cluster))
         };
         Self {
-            hosts: (0..hosts).map(stand).collect(),
+            hosts: (0..hosts).map(fixture).collect(),
             now: MonoTime::START,
             step_ms: 1,
             cut: Vec::new(),
@@ -175,7 +175,11 @@ impl World {
     }
 
     pub(crate) fn number(&self, host: usize, service: &str) -> Option<u64> {
-        self.hosts[host].registry.services().opening_view(self.now, service).map(|opening| opening.stay.number)
+        self.hosts[host]
+            .registry
+            .services()
+            .cluster_trip_view(self.now, service)
+            .map(|cluster_trip| cluster_trip.participation.number)
     }
 
     pub(crate) fn is_outlier(&self, host: usize) -> bool {

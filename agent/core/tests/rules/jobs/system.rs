@@ -13,7 +13,7 @@ use breaker_core::services::permits::PermitId;
 use breaker_core::time::MonoTime;
 use rand_core::Rng;
 
-use crate::support::{CLIENT, Stand};
+use crate::support::{CLIENT, Fixture};
 
 pub(super) struct System {
     pub(super) service: Service,
@@ -70,7 +70,7 @@ struct Queue {
 }
 
 struct Host {
-    stand: Stand,
+    fixture: Fixture,
     names: Vec<String>,
     service: Service,
     /// When each slot of the service is free.
@@ -98,10 +98,10 @@ impl Default for System {
 
 impl System {
     pub(super) fn run(self) -> Run {
-        let (stand, slots) =
-            (Stand::new(self.policy), if let Service::Slots(slots) = self.service { slots } else { 1 });
+        let (fixture, slots) =
+            (Fixture::new(self.policy), if let Service::Slots(slots) = self.service { slots } else { 1 });
         let mut host = Host {
-            stand,
+            fixture,
             names: (0..self.names).map(|number| format!("api-{number}")).collect(),
             service: self.service,
             free_at: vec![0; slots],
@@ -112,11 +112,11 @@ impl System {
         let mut queues = vec![Queue { calls, refused_since: None, next_attempt: JOB_MS }; queues];
         let mut sleeping = Vec::new();
         for now in (0..self.seconds * 1_000).step_by(2) {
-            host.stand.at_ms(now);
+            host.fixture.at_ms(now);
             while let Some(first) = host.in_flight.first_entry().filter(|first| first.key().0 <= now) {
                 let ((_, permit), (mut call, queue)) = first.remove_entry();
                 call.retry_after.take_if(|_| !self.has_retry_after);
-                host.stand.report_call(permit, &call).expect("the permit is out");
+                host.fixture.report_call(permit, &call).expect("the permit is out");
                 sleeping
                     .extend(queue.map(|queue| (now + call.retry_after.unwrap_or_default().as_millis() as u64, queue)));
             }
@@ -153,7 +153,7 @@ impl Host {
         let source = CallSource { can_wait: true, wait, ..CallSource::default() };
         let service = &self.names[queue.unwrap_or(self.run.arrived.len()) % self.names.len()];
         let ask = Ask { service, holder: CLIENT, timeout: None, is_picked: false, source };
-        let Ok(Answer::Granted(granted)) = self.stand.context(|registry, context| registry.acquire(context, ask))
+        let Ok(Answer::Granted(granted)) = self.fixture.context(|registry, context| registry.acquire(context, ask))
         else {
             return false;
         };
@@ -201,7 +201,7 @@ impl Host {
     }
 
     fn draw(&mut self, below: u64) -> u64 {
-        self.stand.rng.next_u64() % below
+        self.fixture.rng.next_u64() % below
     }
 }
 

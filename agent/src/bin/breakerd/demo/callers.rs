@@ -22,7 +22,7 @@ use super::{print, time};
 pub(super) struct CallTally {
     good: AtomicU64,
     failed: AtomicU64,
-    refused: AtomicU64,
+    rejected: AtomicU64,
     cut_off: AtomicBool,
 }
 
@@ -36,7 +36,7 @@ impl CallTally {
 impl fmt::Display for CallTally {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let [good, failed, refused] =
-            [&self.good, &self.failed, &self.refused].map(|count| count.load(Ordering::Relaxed));
+            [&self.good, &self.failed, &self.rejected].map(|count| count.load(Ordering::Relaxed));
         writeln!(f, "{good} calls succeeded, {failed} failed, and {refused} were rejected.")
     }
 }
@@ -70,7 +70,7 @@ async fn keep_calling(client: Client, host: usize, service: &'static str, to: So
         };
         let (count, rejection) = match &ended {
             Ok(_) => (&tally.good, None),
-            Err(CallError::Rejected(rejected)) => (&tally.refused, rejected.rejection()),
+            Err(CallError::Rejected(rejected)) => (&tally.rejected, rejected.rejection()),
             Err(_) => (&tally.failed, None),
         };
         count.fetch_add(1, Ordering::Relaxed);

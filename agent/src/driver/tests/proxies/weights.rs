@@ -8,7 +8,7 @@ const EJECTS_SLOW: &str = "eject_slow_instances: on";
 
 /// A proxy before `N` instances, which have numbers as names.
 struct Balancer<const N: usize> {
-    stand: Stand,
+    fixture: Fixture,
     proxy: ProxyId,
 }
 
@@ -19,7 +19,7 @@ fn attempts(instance: usize, outcome: Outcome, ms: u64, calls: u32) -> ProxiedCa
 
 impl<const N: usize> Balancer<N> {
     fn healthy(proxy: ProxyId, policy: &str) -> Self {
-        let mut balancer = Self { stand: Stand::with(&format!("circuit_breaker: {{{policy}}}")), proxy };
+        let mut balancer = Self { fixture: Fixture::with(&format!("circuit_breaker: {{{policy}}}")), proxy };
         for _ in 0..5 {
             assert_eq!(balancer.after_answers([5; N]), [100; N]);
         }
@@ -28,12 +28,12 @@ impl<const N: usize> Balancer<N> {
 
     /// Returns the weights in percent, a second after a report.
     fn after(&mut self, mail: ProxyMail) -> [u32; N] {
-        self.stand.mail_from(self.proxy, mail);
-        self.stand.pass(SECOND);
+        self.fixture.mail_from(self.proxy, mail);
+        self.fixture.pass(SECOND);
         std::array::from_fn(|instance| {
             let (answer, mut guidance) = oneshot::channel();
             let service = ServiceName::parse(&format!("{S}/{instance}")).unwrap();
-            self.stand.mail_from(self.proxy, ProxyMail::Guide { service, answer });
+            self.fixture.mail_from(self.proxy, ProxyMail::Guide { service, answer });
             guidance.try_recv().unwrap().unwrap().weight.ppm() / 10_000
         })
     }
@@ -58,8 +58,8 @@ impl<const N: usize> Balancer<N> {
     }
 
     fn operate(&mut self, name: &str, action: WireAction) {
-        let mut operator = self.stand.connect(Some(OPERATOR));
-        self.stand.ask(&mut operator, operate(name, action));
+        let mut operator = self.fixture.connect(Some(OPERATOR));
+        self.fixture.ask(&mut operator, operate(name, action));
     }
 }
 
@@ -68,8 +68,8 @@ fn an_instance_with_errors_loses_its_share_and_regains_it_without_calls() {
     for (proxy, least) in [(HAPROXY, 1), (ENVOY, 0), (NGINX, 100)] {
         let mut balancer = Balancer::healthy(proxy, "");
         assert_eq!(balancer.after(ProxyMail::Calls(vec![attempts(0, Outcome::Failure, 1, 8)])), [least, 100, 100]);
-        let service = balancer.stand.guide(S).unwrap();
-        assert_eq!((service.share, service.weight, service.refusal), (Rate::ALL, Rate::ALL, None));
+        let service = balancer.fixture.guide(S).unwrap();
+        assert_eq!((service.share, service.weight, service.rejection), (Rate::ALL, Rate::ALL, None));
         assert!((0..31).any(|_| balancer.after_answers([0, 5, 5]) == [100; 3]), "{proxy:?}");
     }
 }
@@ -160,7 +160,7 @@ fn envoy_ejects_a_failing_instance_whose_breaker_has_tripped_first() {
         let failed = is_in_service.then(|| attempts(0, Outcome::Failure, 1, 30));
         let calls = [1, 2].map(|instance| attempts(instance, Outcome::Success, 5, 30)).into_iter().chain(failed);
         is_in_service = balancer.after(ProxyMail::Calls(calls.collect()))[0] > 0
-            && balancer.stand.guide("payments/0").unwrap().own_state != StateKind::Open;
+            && balancer.fixture.guide("payments/0").unwrap().own_state != StateKind::Open;
         is_in_service
     });
     assert!((1..=6).contains(&seconds_in_service.count()));
@@ -232,7 +232,7 @@ fn an_open_instance_gets_a_part_of_the_spread_unless_its_policy_sets_a_wait() {
         let mut guidance = |second: u64| {
             balancer.after(ProxyMail::Calls(vec![attempts(0, Outcome::Failure, 1, 12)]));
             balancer.after_answers([0, 200 + growth_ms * second, 200 + growth_ms * second]);
-            balancer.stand.guide("payments/0").unwrap()
+            balancer.fixture.guide("payments/0").unwrap()
         };
         let [.., last] = [0, 1, 2, 3, 4, 5].map(&mut guidance);
         assert_ne!(last.own_state, StateKind::Closed);
@@ -250,7 +250,7 @@ fn haproxys_means_show_a_queue_within_three_seconds_but_not_a_slowdown() {
         for (mean_ms, backlog_ms) in [(5, 5)].into_iter().chain(seconds) {
             balancer.after_means(mean_ms, backlog_ms);
         }
-        assert_eq!(balancer.stand.guide("payments/0").unwrap().spread, Rate::percent(spread), "{seconds:?}");
+        assert_eq!(balancer.fixture.guide("payments/0").unwrap().spread, Rate::percent(spread), "{seconds:?}");
     }
 }
 
@@ -262,9 +262,9 @@ fn a_queue_that_has_reached_the_timeout_drains_until_it_is_answered() {
     }
     for _ in 0..4 {
         assert_eq!(balancer.after(ProxyMail::Calls(vec![attempts(1, Outcome::Timeout, 1_000, 24)])), [100, 30]);
-        assert_eq!(balancer.stand.guide("payments/0").unwrap().spread, Rate::ALL);
+        assert_eq!(balancer.fixture.guide("payments/0").unwrap().spread, Rate::ALL);
     }
-    assert!(balancer.stand.guide(S).unwrap().is_limited, "a trip would be followed by small steps");
+    assert!(balancer.fixture.guide(S).unwrap().is_limited, "a trip would be followed by small steps");
     assert_eq!(balancer.after_means(800, 300), [100; 2]);
 }
 

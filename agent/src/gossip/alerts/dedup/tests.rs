@@ -6,15 +6,15 @@ use super::*;
 use crate::core::breaker::state::StateKind;
 use crate::core::digest::FailureDigest;
 
-type Known = (Vec<((HostId, ServiceName), SeenVersion)>, Vec<(ServiceName, Vec<(u64, SeenOpening)>)>);
+type Known = (Vec<((HostId, ServiceName), SeenVersion)>, Vec<(ServiceName, Vec<(u64, SeenTrip)>)>);
 
 impl SeenAlerts {
     /// The whole state except the times and the first hosts to join.
     pub(crate) fn known(&self) -> impl PartialEq + std::fmt::Debug + use<> {
         let newest = self.newest.kept.iter().map(|(key, (_, newest))| (key.clone(), *newest)).collect();
         let known =
-            |(number, facts): (&u64, &SeenOpening)| (*number, SeenOpening { hosts: BTreeSet::new(), ..facts.clone() });
-        let facts = |services: &SeenOpenings| services.openings.iter().map(known).collect();
+            |(number, facts): (&u64, &SeenTrip)| (*number, SeenTrip { hosts: BTreeSet::new(), ..facts.clone() });
+        let facts = |services: &SeenTrips| services.trips.iter().map(known).collect();
         let services =
             self.services.kept.iter().map(|(service, (_, services))| (service.clone(), facts(services))).collect();
         let known: Known = (newest, services);
@@ -22,38 +22,38 @@ impl SeenAlerts {
     }
 }
 
-fn peer_report(host: &str, service: &str, sequence: u64, stay: Option<Stay>) -> PeerReport {
+fn peer_report(host: &str, service: &str, sequence: u64, participation: Option<Participation>) -> PeerReport {
     let service = ServiceName::parse(service).unwrap();
-    let digest = FailureDigest { sequence, stay, ..FailureDigest::of(service, StateKind::Open) };
+    let digest = FailureDigest { sequence, participation, ..FailureDigest::of(service, StateKind::Open) };
     PeerReport { host: HostId::new(host), incarnation: 1, age: Duration::ZERO, digest }
 }
 
-fn stay(number: u64, probes: Probes) -> Option<Stay> {
-    Some(Stay { number, phase: Phase::Open, age: Duration::ZERO, probes })
+fn participation(number: u64, probes: Probes) -> Option<Participation> {
+    Some(Participation { number, phase: Phase::Open, age: Duration::ZERO, probes })
 }
 
 fn is_fresh(memory: &mut SeenAlerts, host: &str, service: &str) -> bool {
     memory.take(&peer_report(host, service, 1, None), MonoTime::START).is_fresh
 }
 
-fn is_news(memory: &mut SeenAlerts, host: &str, stay: Option<Stay>) -> bool {
-    memory.take(&peer_report(host, "pay", 1, stay), MonoTime::START).of_opening.is_some()
+fn is_news(memory: &mut SeenAlerts, host: &str, participation: Option<Participation>) -> bool {
+    memory.take(&peer_report(host, "pay", 1, participation), MonoTime::START).of_trip.is_some()
 }
 
 /// A testimony that says whether its host's own breaker stands open.
-fn standing(sequence: u64, stands: bool) -> PeerReport {
+fn tripped(sequence: u64, stands: bool) -> PeerReport {
     let mut peer_report = peer_report("h", "pay", sequence, None);
-    peer_report.digest.flags.standing = stands;
+    peer_report.digest.flags.tripped = stands;
     peer_report
 }
 
 #[test]
 fn a_hosts_own_trip_is_news_like_a_place_once_each_time_it_trips_and_not_when_told_late() {
     let mut memory = SeenAlerts::new();
-    let mut news = |sequence, stands| memory.take(&standing(sequence, stands), MonoTime::START).of_opening;
+    let mut news = |sequence, stands| memory.take(&tripped(sequence, stands), MonoTime::START).of_trip;
     let told = [(1, false), (2, true), (3, true), (2, true), (4, false), (3, true), (5, true)];
     let news = told.map(|(sequence, stands)| news(sequence, stands));
-    let trip = Some(OpeningNews::Opening);
+    let trip = Some(TripNews::Trip);
     assert_eq!(news, [None, trip, None, None, None, None, trip]);
 }
 
@@ -74,19 +74,19 @@ fn as_many_hosts_and_services_are_remembered_as_allowed_and_the_longest_untouche
 fn as_many_services_openings_and_probers_are_remembered_as_allowed() {
     let mut memory = SeenAlerts::new();
     for number in 0..=SERVICES_MAX {
-        memory.take(&peer_report("h", &number.to_string(), 1, stay(1, Probes::default())), MonoTime::START);
+        memory.take(&peer_report("h", &number.to_string(), 1, participation(1, Probes::default())), MonoTime::START);
     }
     assert_eq!(memory.services.kept.len(), SERVICES_MAX);
 
     let mut memory = SeenAlerts::new();
-    for number in 0..=OPENINGS_MAX as u64 {
-        assert!(is_news(&mut memory, "h", stay(number, Probes::default())));
+    for number in 0..=TRIPS_MAX as u64 {
+        assert!(is_news(&mut memory, "h", participation(number, Probes::default())));
     }
-    assert!(!is_news(&mut memory, "h", stay(0, Probes::default())), "long past");
-    assert!(!is_news(&mut memory, "h", stay(1, Probes::default())), "known");
+    assert!(!is_news(&mut memory, "h", participation(0, Probes::default())), "long past");
+    assert!(!is_news(&mut memory, "h", participation(1, Probes::default())), "known");
 
     let mut memory = SeenAlerts::new();
-    let good = stay(1, Probes { good: 1, ..Probes::default() });
+    let good = participation(1, Probes { good: 1, ..Probes::default() });
     for number in 0..PROBERS_MAX {
         assert!(is_news(&mut memory, &number.to_string(), good));
     }
@@ -107,10 +107,10 @@ fn an_opening_and_its_phase_are_more_urgent_news_than_its_probes() {
     let mut memory = SeenAlerts::new();
     let mut news = |phase, highest| {
         let probes = Probes { highest, ..Probes::default() };
-        let stay = Some(Stay { number: 1, phase, age: Duration::ZERO, probes });
-        memory.take(&peer_report("h", "pay", 1, stay), MonoTime::START).of_opening
+        let participation = Some(Participation { number: 1, phase, age: Duration::ZERO, probes });
+        memory.take(&peer_report("h", "pay", 1, participation), MonoTime::START).of_trip
     };
     let told = [(Phase::Open, 0), (Phase::Open, 1), (Phase::HalfOpen, 2), (Phase::HalfOpen, 3), (Phase::Open, 3)];
-    let (opening, probe) = (Some(OpeningNews::Opening), Some(OpeningNews::Probe));
-    assert_eq!(told.map(|(phase, highest)| news(phase, highest)), [opening, probe, opening, probe, None]);
+    let (cluster_trip, probe) = (Some(TripNews::Trip), Some(TripNews::Probe));
+    assert_eq!(told.map(|(phase, highest)| news(phase, highest)), [cluster_trip, probe, cluster_trip, probe, None]);
 }

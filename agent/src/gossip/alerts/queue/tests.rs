@@ -28,15 +28,15 @@ fn places_go_first_and_what_is_alike_in_turn() {
     queue.add(AlertKind::Lone, waiting("lone", 1));
     queue.add(AlertKind::Failing, waiting("failing", 2));
     queue.add(AlertKind::Failing, waiting("too", 3));
-    queue.add(AlertKind::Opening, waiting("place", 4));
+    queue.add(AlertKind::Trip, waiting("place", 4));
     assert_eq!(order(&queue), [named("place", 4), named("failing", 2), named("too", 3), named("lone", 1)]);
 }
 
 #[test]
 fn what_is_overtaken_keeps_its_turn_and_the_more_urgent_urgency() {
     let mut queue = AlertQueue::default();
-    queue.add(AlertKind::Opening, waiting("a", 1));
-    queue.add(AlertKind::Opening, waiting("b", 2));
+    queue.add(AlertKind::Trip, waiting("a", 1));
+    queue.add(AlertKind::Trip, waiting("b", 2));
     queue.add(AlertKind::Lone, waiting("a", 3));
     queue.add(AlertKind::Lone, waiting("c", 4));
     queue.add(AlertKind::Failing, waiting("c", 5));
@@ -56,7 +56,7 @@ fn a_full_queue_drops_the_oldest_of_the_least_urgent() {
     }
     for dropped in ["lone", "lone-too", "2", "3"] {
         assert!(order(&queue).iter().any(|(name, _)| name == dropped));
-        assert_eq!(queue.add(AlertKind::Opening, waiting(&format!("for-{dropped}"), 1)), Some(Dropped));
+        assert_eq!(queue.add(AlertKind::Trip, waiting(&format!("for-{dropped}"), 1)), Some(Dropped));
         assert!(order(&queue).iter().all(|(name, _)| name != dropped));
         assert_eq!(order(&queue).len(), QUEUE_MAX);
     }

@@ -10,7 +10,7 @@ use rand::seq::SliceRandom;
 
 use super::super::*;
 use super::cluster::{Cluster, Links};
-use super::{Host, failing, opening, told_of};
+use super::{Host, cluster_trip, failing, told_of};
 use crate::core::digest::Phase;
 
 /// Anything a host may say of one of three services.
@@ -23,7 +23,7 @@ fn digests() -> impl Strategy<Value = FailureDigest> {
     prop_oneof![
         (name.clone(), 0_u64..6).prop_map(|(name, sequence)| failing(name, sequence)),
         (name, 0_u64..6, 0_u64..7, phases, probes)
-            .prop_map(|(name, sequence, number, phase, probes)| opening(name, sequence, number, phase, probes)),
+            .prop_map(|(name, sequence, number, phase, probes)| cluster_trip(name, sequence, number, phase, probes)),
     ]
 }
 
@@ -40,7 +40,7 @@ proptest! {
         let mut cluster = Cluster::new(12, Links { lost_permille: 100, twice_permille: 100 }, seed.into());
         for (sequence, (host, digest, pause)) in (1..).zip(pushed) {
             let digest = FailureDigest { sequence, ..digest };
-            let urgency = if digest.stay.is_some() { Urgency::Opening } else { Urgency::Failing };
+            let urgency = if digest.participation.is_some() { Urgency::Trip } else { Urgency::Failing };
             cluster.push(host, urgency, digest);
             cluster.run(Duration::from_millis(pause));
         }

@@ -21,9 +21,9 @@ fn told_of_a_place() -> Host {
 }
 
 /// A host that has just entered an opening.
-fn in_an_opening() -> Host {
+fn in_a_cluster_trip() -> Host {
     let mut me = Host::with_peers(20);
-    me.push(Urgency::Opening, open("pay", 1, 3));
+    me.push(Urgency::Trip, open("pay", 1, 3));
     me
 }
 
@@ -31,7 +31,7 @@ fn in_an_opening() -> Host {
 fn our_own_failures_are_pushed_unless_our_newest_digest_says_that_we_are_in_an_opening() {
     let mut me = Host::with_peers(20);
     me.alerts.published(&[open("published", 1, 3)].into_iter().collect());
-    me.push(Urgency::Opening, open("pushed", 2, 3));
+    me.push(Urgency::Trip, open("pushed", 2, 3));
     me.receive(3, &[told_of(3, open("heard", 1, 3))]);
     me.sent_within(100);
     for name in ["published", "pushed"] {
@@ -74,11 +74,11 @@ fn testimony_of_others_is_passed_on_until_a_place_settled_and_again_when_it_is_n
 #[test]
 fn in_the_opening_ourselves_we_pass_on_none_after_it_settled_however_long_it_lasts() {
     for (later, expected) in [(0, true), (499, true), (500, false), (2_000, false), (3_600_000, false)] {
-        assert_eq!(passes_on(in_an_opening(), Duration::from_millis(later)), expected, "{later} ms later");
+        assert_eq!(passes_on(in_a_cluster_trip(), Duration::from_millis(later)), expected, "{later} ms later");
     }
-    let mut me = in_an_opening();
+    let mut me = in_a_cluster_trip();
     me.alerts.published(&Published::default());
-    assert!(passes_on(me, OPENING_FRESH), "we are in it no more");
+    assert!(passes_on(me, TRIP_FRESH), "we are in it no more");
 }
 
 #[test]
@@ -86,7 +86,7 @@ fn each_later_place_settles_anew_and_a_closed_one_settles_nothing() {
     let then = |phase| {
         let mut me = told_of_a_place();
         me.sent_within(1_000);
-        me.receive(3, &[told_of(3, opening("pay", 2, 3, phase, Probes::default()))]);
+        me.receive(3, &[told_of(3, cluster_trip("pay", 2, 3, phase, Probes::default()))]);
         assert_eq!(me.sent_within(0).len(), FAN_OUT);
         me
     };

@@ -13,7 +13,7 @@ fn spread(hosts: u16, seed: u64, news: &FailureDigest, before: impl Fn(&mut Clus
     let mut cluster = Cluster::new(hosts, LOSSY, seed);
     before(&mut cluster);
     let (sent, bytes, pushed) = (cluster.datagrams.iter().sum::<u64>(), cluster.bytes, cluster.now);
-    cluster.push(0, Urgency::Opening, news.clone());
+    cluster.push(0, Urgency::Trip, news.clone());
     cluster.run(Duration::from_secs(5));
     let mut known: Vec<_> =
         cluster.heard.iter().filter(|((_, _, service), _)| service.as_str() == "pay").map(|(_, at)| *at).collect();
@@ -47,7 +47,7 @@ fn of_a_hundred_hosts_99_know_within_ten_milliseconds() {
 #[ignore = "needs an optimized build"]
 fn one_hosts_own_trip_is_known_as_fast() {
     let mut tripped = failing("pay", 9);
-    tripped.flags.standing = true;
+    tripped.flags.tripped = true;
     assert!(slowest(100, 40, &tripped, |_| {}) <= Duration::from_millis(10));
 }
 

@@ -9,7 +9,7 @@ fn ages(sent: &[OutgoingAlerts]) -> BTreeSet<(HostId, Duration)> {
 #[test]
 fn our_own_news_is_as_much_older_as_it_waited_for_gossip() {
     let mut me = Host::with_peers(20);
-    let alert = Alert { urgency: Urgency::Opening, digest: open("pay", 1, 3) };
+    let alert = Alert { urgency: Urgency::Trip, digest: open("pay", 1, 3) };
     let waited = Duration::from_millis(1_234);
     me.alerts.push(alert, waited, me.now);
     assert_eq!(ages(&me.sent_within(0)), [(host(0), waited)].into());
@@ -17,7 +17,7 @@ fn our_own_news_is_as_much_older_as_it_waited_for_gossip() {
 
 #[test]
 fn what_waited_for_three_seconds_in_the_channel_is_told_and_what_waited_longer_is_counted() {
-    for urgency in [Urgency::Opening, Urgency::Failing, Urgency::Lone] {
+    for urgency in [Urgency::Trip, Urgency::Failing, Urgency::Lone] {
         for (waited, late) in [(WAIT_MAX, 0), (WAIT_MAX + Duration::from_nanos(1), 1)] {
             let mut me = Host::with_peers(20);
             let alert = Alert { urgency, digest: open("pay", 1, 3) };

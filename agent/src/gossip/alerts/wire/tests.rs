@@ -5,7 +5,7 @@ use proptest::prelude::*;
 use super::*;
 use crate::core::breaker::state::StateKind;
 use crate::core::calls::spans::Span;
-use crate::core::digest::{FailureDigest, Flags, Phase, Stay};
+use crate::core::digest::{FailureDigest, Flags, Participation, Phase};
 use crate::core::recovery::probes::Probes;
 use crate::gossip::wire::digest::tests::digests;
 
@@ -31,15 +31,15 @@ fn message(entries: &[Vec<u8>]) -> Vec<u8> {
 /// A host that fails at ten calls a second, and has tripped.
 fn baseline() -> FailureDigest {
     let span = |calls, failed| Span { calls, failed };
-    let stay = Stay { number: 3, phase: Phase::Open, age: Duration::ZERO, probes: Probes::default() };
+    let participation = Participation { number: 3, phase: Phase::Open, age: Duration::ZERO, probes: Probes::default() };
     FailureDigest {
         sequence: 1_000,
         age: Duration::ZERO,
         total: 100,
         failed: 4,
-        flags: Flags { standing: true, wanted: true, ..Flags::default() },
+        flags: Flags { tripped: true, wanted: true, ..Flags::default() },
         spans: [span(0, 0), span(1, 1), span(3, 3), span(10, 4), span(41, 4), span(163, 4), span(650, 5)],
-        stay: Some(stay),
+        participation: Some(participation),
         ..FailureDigest::of(ServiceName::parse("payments/eu").unwrap(), StateKind::Open)
     }
 }
@@ -48,7 +48,7 @@ fn baseline() -> FailureDigest {
 #[test]
 fn a_usual_entry_takes_some_seventy_bytes() {
     let bytes = written(&told(Audience::All, baseline()), Duration::ZERO).unwrap().len();
-    let peer_report = FailureDigest { stay: None, ..baseline() };
+    let peer_report = FailureDigest { participation: None, ..baseline() };
     let without = written(&told(Audience::All, peer_report), Duration::ZERO).unwrap().len();
     eprintln!("an entry takes {bytes} bytes, {without} without a place");
     assert!(bytes <= 75 && without <= 66, "{bytes} {without}");

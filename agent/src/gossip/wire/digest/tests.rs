@@ -26,11 +26,8 @@ pub(crate) fn digests() -> impl Strategy<Value = FailureDigest> {
         fastest_us: NonZeroU32::new(claimed),
     });
     let phases = prop::sample::select(vec![Phase::Open, Phase::HalfOpen, Phase::Closed]);
-    let stay = (any::<u64>(), phases, any::<u32>(), probes).prop_map(|(number, phase, age, probes)| Stay {
-        number,
-        phase,
-        age: Duration::from_millis(age.into()),
-        probes,
+    let participation = (any::<u64>(), phases, any::<u32>(), probes).prop_map(|(number, phase, age, probes)| {
+        Participation { number, phase, age: Duration::from_millis(age.into()), probes }
     });
     let seen = (prop::array::uniform6(any::<u32>()), any::<u32>());
     let ramp = (0..=1_000_000_u32, seen, any::<u32>()).prop_map(|(ppm, (delayed, failed), baseline_us)| {
@@ -39,8 +36,8 @@ pub(crate) fn digests() -> impl Strategy<Value = FailureDigest> {
     });
     let recovery = (any::<u32>(), prop::option::of(ramp));
     let numbers = (any::<u64>(), any::<u32>(), any::<u32>(), any::<u32>());
-    (numbers, prop::sample::select(kinds.to_vec()), flags, spans, prop::option::of(stay), recovery).prop_map(
-        |((sequence, age, total, failed), state, flags, spans, stay, (demand, ramp))| FailureDigest {
+    (numbers, prop::sample::select(kinds.to_vec()), flags, spans, prop::option::of(participation), recovery).prop_map(
+        |((sequence, age, total, failed), state, flags, spans, participation, (demand, ramp))| FailureDigest {
             service: service(),
             sequence,
             state,
@@ -49,7 +46,7 @@ pub(crate) fn digests() -> impl Strategy<Value = FailureDigest> {
             failed: failed.into(),
             flags,
             spans,
-            stay,
+            participation,
             demand,
             ramp,
         },

@@ -8,7 +8,7 @@ use proptest::prelude::*;
 use super::*;
 use crate::core::breaker::state::StateKind;
 use crate::core::calls::spans::Span;
-use crate::core::digest::{Flags, Phase, RampStatus, Stay};
+use crate::core::digest::{Flags, Participation, Phase, RampStatus};
 use crate::core::policy::Rate;
 use crate::core::recovery::probes::Probes;
 use crate::core::recovery::ramp::Delays;
@@ -28,7 +28,7 @@ fn digest(state: StateKind) -> FailureDigest {
         age: Duration::from_secs(3),
         total: 20,
         failed: 12,
-        flags: Flags { standing: true, wanted: true, ..Flags::default() },
+        flags: Flags { tripped: true, wanted: true, ..Flags::default() },
         spans: [span(0, 0), span(1, 1), span(3, 2), span(9, 5), span(20, 12), span(20, 12), span(400, 12)],
         ..FailureDigest::of(service(), state)
     }
@@ -61,9 +61,12 @@ fn the_encoding_stands_still() {
         assert_eq!(bytes, expected);
         assert_eq!(value_bytes(&STANDARD_NO_PAD.encode(&bytes)), bytes.len());
     }
-    let stay = |phase| Stay { number: 3, phase, age: Duration::from_millis(9), probes: probes() };
+    let participation = |phase| Participation { number: 3, phase, age: Duration::from_millis(9), probes: probes() };
     for (place, phase) in [Phase::Open, Phase::HalfOpen, Phase::Closed].into_iter().enumerate() {
-        let digest = FailureDigest { stay: Some(stay(phase)), ..FailureDigest::of(service(), StateKind::Open) };
+        let digest = FailureDigest {
+            participation: Some(participation(phase)),
+            ..FailureDigest::of(service(), StateKind::Open)
+        };
         let bytes = STANDARD_NO_PAD.decode(digest_value(&digest, STAMP)).unwrap();
         assert_eq!(bytes[20..29], [1, 3, u8::try_from(place).unwrap(), 9, 1, 2, 3, 4, 5]);
     }
@@ -84,7 +87,7 @@ fn probes() -> Probes {
 #[test]
 fn the_largest_numbers_fit_the_longest_value() {
     let all = u32::MAX;
-    let stay = Stay {
+    let participation = Participation {
         number: u64::MAX,
         phase: Phase::Closed,
         age: Duration::from_millis(u64::MAX),
@@ -104,7 +107,7 @@ fn the_largest_numbers_fit_the_longest_value() {
         failed: u64::MAX,
         // Differences of five bytes each, as far as they can add up.
         spans: [1, 2, 3, 4, 5, 6, 7].map(|part| Span { calls: all / 7 * part, failed: all / 7 * part }),
-        stay: Some(stay),
+        participation: Some(participation),
         demand: all,
         ramp: Some(Box::new(RampStatus {
             share: Rate::ALL,

@@ -4,7 +4,7 @@ use tokio::sync::mpsc;
 
 use super::*;
 use crate::core::policy::Rate;
-use crate::core::proxy::{Guidance, ProxyKind, ProxyRefusal};
+use crate::core::proxy::{Guidance, ProxyKind, ProxyRejection};
 use crate::mail::{Mail, ProxyMail};
 
 /// A port for agent checks, before a driver that knows `payments`, which is open, and `checkout`, which is closed.
@@ -15,7 +15,7 @@ async fn port() -> std::net::SocketAddr {
             let Mail::Proxy(_, ProxyMail::Guide { service, answer }) = mail else {
                 panic!("an agent check only asks: {mail:?}")
             };
-            let reason = ProxyRefusal { reason: "a probe failed".to_owned(), retry_after: None };
+            let reason = ProxyRejection { reason: "a probe failed".to_owned(), retry_after: None };
             let guidance = match service.top() {
                 "payments" => Some((StateKind::Open, Rate::percent(0), Some(reason))),
                 "checkout" => Some((StateKind::Closed, Rate::ALL, None)),
@@ -26,7 +26,7 @@ async fn port() -> std::net::SocketAddr {
                 "payments/forced" => StateKind::ForcedOpen,
                 _ => StateKind::Closed,
             };
-            let guidance = guidance.map(|(state, share, refusal)| Guidance {
+            let guidance = guidance.map(|(state, share, rejection)| Guidance {
                 state,
                 own_state,
                 share,
@@ -34,7 +34,7 @@ async fn port() -> std::net::SocketAddr {
                 spread: Rate::percent(if service.as_str().ends_with("/needed") { 60 } else { 0 }),
                 enforced: Rate::ALL,
                 is_limited: false,
-                refusal,
+                rejection,
             });
             answer.send(guidance).unwrap();
         }

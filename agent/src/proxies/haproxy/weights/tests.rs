@@ -1,7 +1,7 @@
 //! A refused service gets no weight, and a recovering one never more than its share.
 
 use super::*;
-use crate::core::proxy::ProxyRefusal;
+use crate::core::proxy::ProxyRejection;
 
 /// HAProxy, asking every two seconds.
 struct Asking {
@@ -29,21 +29,21 @@ fn goes(state: StateKind, percent: u32) -> Guidance {
         spread: Rate::percent(0),
         enforced: Rate::ALL,
         is_limited: false,
-        refusal: None,
+        rejection: None,
     }
 }
 
-fn refused(state: StateKind, percent: u32) -> Guidance {
-    let refusal = Some(ProxyRefusal { reason: "because".to_owned(), retry_after: None });
-    Guidance { refusal, ..goes(state, percent) }
+fn rejected(state: StateKind, percent: u32) -> Guidance {
+    let rejection = Some(ProxyRejection { reason: "because".to_owned(), retry_after: None });
+    Guidance { rejection, ..goes(state, percent) }
 }
 
 #[test]
 fn what_is_refused_has_no_weight() {
     let mut haproxy = Asking::new();
-    assert_eq!(haproxy.sent(&refused(StateKind::Open, 0)), 0);
-    assert_eq!(haproxy.sent(&refused(StateKind::ForcedOpen, 0)), 0);
-    assert_eq!(haproxy.sent(&refused(StateKind::HalfOpen, 100)), 0, "it is another host's turn");
+    assert_eq!(haproxy.sent(&rejected(StateKind::Open, 0)), 0);
+    assert_eq!(haproxy.sent(&rejected(StateKind::ForcedOpen, 0)), 0);
+    assert_eq!(haproxy.sent(&rejected(StateKind::HalfOpen, 100)), 0, "it is another host's turn");
     for state in [StateKind::Closed, StateKind::Disabled, StateKind::MetricsOnly] {
         assert_eq!(haproxy.sent(&goes(state, 100)), 100, "{state:?}");
     }
@@ -54,8 +54,8 @@ fn a_weight_lasts_for_two_checks_and_never_passes_the_share() {
     let mut haproxy = Asking::new();
     let probed = goes(StateKind::HalfOpen, 100);
     assert_eq!([(); 3].map(|()| haproxy.sent(&probed)), [10, 10, 20]);
-    assert_eq!(haproxy.sent(&refused(StateKind::Ramping, 15)), 15, "a ramp that falls is followed at once");
-    assert_eq!([(); 3].map(|()| haproxy.sent(&refused(StateKind::Ramping, 60))), [15, 30, 30]);
+    assert_eq!(haproxy.sent(&rejected(StateKind::Ramping, 15)), 15, "a ramp that falls is followed at once");
+    assert_eq!([(); 3].map(|()| haproxy.sent(&rejected(StateKind::Ramping, 60))), [15, 30, 30]);
     // Over already: the rest goes in the same steps.
     let closed = goes(StateKind::Closed, 100);
     assert_eq!([(); 5].map(|()| haproxy.sent(&closed)), [60, 60, 100, 100, 100]);
@@ -66,7 +66,7 @@ fn each_way_back_begins_small() {
     let mut haproxy = Asking::new();
     let probed = goes(StateKind::HalfOpen, 100);
     assert_eq!([(); 3].map(|()| haproxy.sent(&probed)), [10, 10, 20]);
-    assert_eq!(haproxy.sent(&refused(StateKind::Open, 0)), 0);
+    assert_eq!(haproxy.sent(&rejected(StateKind::Open, 0)), 0);
     assert_eq!(haproxy.sent(&goes(StateKind::Open, 100)), 10, "the wait is over");
     haproxy.now += Duration::from_secs(60);
     assert_eq!(haproxy.sent(&probed), 10, "HAProxy has not asked for long, and may have been restarted");
@@ -82,7 +82,7 @@ fn refusals_that_are_not_enforced_take_no_weight() {
         guided.extend([(); 3].map(|()| partly(goes(StateKind::HalfOpen, 100))));
         assert_eq!(guided.iter().map(|guidance| haproxy.sent(guidance)).collect::<Vec<_>>(), sent, "{enforced} %");
     }
-    let open = Guidance { enforced: Rate::percent(10), ..refused(StateKind::Open, 90) };
+    let open = Guidance { enforced: Rate::percent(10), ..rejected(StateKind::Open, 90) };
     assert_eq!(haproxy.sent(&open), 90);
 }
 
@@ -97,7 +97,7 @@ fn a_service_has_no_more_weight_than_its_best_instance() {
         weights.next(now, "payments-eu/web1", Some(&closed));
         (instances, weights.next(now, "payments", Some(&closed)))
     };
-    let (open, probed) = (refused(StateKind::Open, 0), goes(StateKind::HalfOpen, 100));
+    let (open, probed) = (rejected(StateKind::Open, 0), goes(StateKind::HalfOpen, 100));
     assert_eq!(sent(&open, Some(&closed)), ([0, 100], 100), "the other takes all calls");
     assert_eq!(sent(&open, None), ([0, 100], 100), "also one that nobody has called yet");
     assert_eq!(sent(&open, Some(&open)), ([0, 0], 10), "held down before the first is back");
@@ -109,7 +109,7 @@ fn a_service_has_no_more_weight_than_its_best_instance() {
 #[test]
 fn a_service_that_an_operator_closes_is_back_at_once() {
     let (mut weights, now) = (Weights::default(), Instant::now());
-    let (forced, closed) = (refused(StateKind::ForcedOpen, 0), goes(StateKind::Closed, 100));
+    let (forced, closed) = (rejected(StateKind::ForcedOpen, 0), goes(StateKind::Closed, 100));
     assert_eq!(["payments/web1", "payments"].map(|name| weights.next(now, name, Some(&forced))), [0, 0]);
     assert_eq!(["payments", "payments/web1"].map(|name| weights.next(now, name, Some(&closed))), [100, 100]);
 }

@@ -12,7 +12,7 @@ fn the_closed_slots_add_up_to_the_refused_share() {
     for refused in 0..=PARTS {
         assert_eq!(suffixes(refused).into_iter().map(parts).sum::<u16>(), refused);
     }
-    assert_eq!([0, 1, 500_000, 1_000_000].map(|ppm| refused_parts(Rate::from_ppm(ppm).unwrap())), [256, 255, 128, 0]);
+    assert_eq!([0, 1, 500_000, 1_000_000].map(|ppm| rejected_parts(Rate::from_ppm(ppm).unwrap())), [256, 255, 128, 0]);
 }
 
 #[test]
@@ -27,7 +27,7 @@ fn gates_are_reachable_for_two_seconds_and_are_removed_when_lifted() {
     };
 
     let first = publisher.contents(&gates(&[("pay", 0), ("shop/cart", 75), ("_.shop", 0), ("../x", 0)]), now);
-    assert_eq!(first.refused.keys().collect::<Vec<_>>(), ["*.shop", "_.shop", "pay", "shop/cart"]);
+    assert_eq!(first.rejected.keys().collect::<Vec<_>>(), ["*.shop", "_.shop", "pay", "shop/cart"]);
     first.write(&directory, None).unwrap();
     assert_eq!([36, 37, 38, 39].map(|second| exists(second, "pay 9")), [false, true, true, false]);
     assert_eq!(["1", "2", "watch"].map(|suffix| exists(37, &format!("shop/cart {suffix}"))), [false, true, true]);

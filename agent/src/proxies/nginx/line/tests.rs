@@ -56,7 +56,7 @@ fn an_internal_redirect_counts_each_group_for_its_own_service() {
     assert_eq!(summary(&end("~pay~/~files~/502", groups)), ["pay/10.0.0.5:80 Failure", "files/10.0.0.9:80 Success"]);
     let one = "10.0.0.9:80|200|0.001|0.001|--|-";
     assert!(summary(&end("~pay~/~~/", one)).is_empty(), "a cache hit, then an unguarded error page");
-    let fallback = groups.replace("10.0.0.5:80", REFUSAL_UPSTREAM);
+    let fallback = groups.replace("10.0.0.5:80", REJECTION_UPSTREAM);
     assert_eq!(summary(&end("~pay~/refused", &fallback)), ["pay refused"], "an error page from another upstream");
     assert_eq!(summary(&end("~pay~/~files~/", one)), ["files/10.0.0.9:80 Success"]);
 }

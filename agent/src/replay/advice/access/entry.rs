@@ -15,7 +15,7 @@ use std::borrow::Cow;
 use super::field::{Record, Role};
 use crate::core::outcome::GRPC_NAMES;
 use crate::proxies::attempt::Attempt;
-use crate::proxies::log_batch::REFUSAL_UPSTREAM;
+use crate::proxies::log_batch::REJECTION_UPSTREAM;
 use crate::proxies::uploads::may_be_blocked;
 use crate::replay::advice::time;
 
@@ -59,8 +59,8 @@ impl<'a> Entry<'a> {
     pub(super) fn of(record: &'a Record<'_>) -> Result<Self, Skip> {
         let (start, end) = (time_of(record, Role::Start), time_of(record, Role::End));
         let logged_ms = start.or(end).ok_or(Skip::InvalidTime)?;
-        if record.value(Role::Upstream) == Some(REFUSAL_UPSTREAM)
-            || record.list(Role::Instance).any(|name| name.is_some_and(|name| name.ends_with(REFUSAL_UPSTREAM)))
+        if record.value(Role::Upstream) == Some(REJECTION_UPSTREAM)
+            || record.list(Role::Instance).any(|name| name.is_some_and(|name| name.ends_with(REJECTION_UPSTREAM)))
         {
             return Err(Skip::NotForwarded);
         }

@@ -106,7 +106,7 @@ const JUDGED: JudgementStatus = JudgementStatus {
 };
 
 /// Refused by the cluster, which finds by now that it goes better.
-fn in_opening(phase: Phase, evidence: Evidence) -> ServiceStatus {
+fn in_cluster_trip(phase: Phase, evidence: Evidence) -> ServiceStatus {
     let ends_in_ms = (phase == Phase::Open).then_some(1_200);
     let opening = OpeningStatus { number: 3, phase, since_ms: 800, ends_in_ms, evidence, entered_by: JUDGED };
     let judged = JudgementStatus {
@@ -209,9 +209,10 @@ web-2  -     half-open    150      90  400ms
 
 #[test]
 fn the_cluster_s_place_comes_before_the_reason() {
-    let well = ServiceStatus { state: State::Closed, recovery: None, ..in_opening(Phase::Closed, Evidence::Cluster) };
-    let open = in_opening(Phase::Open, Evidence::Hearsay);
-    let probing = ServiceStatus { state: State::HalfOpen, ..in_opening(Phase::HalfOpen, Evidence::Cluster) };
+    let well =
+        ServiceStatus { state: State::Closed, recovery: None, ..in_cluster_trip(Phase::Closed, Evidence::Cluster) };
+    let open = in_cluster_trip(Phase::Open, Evidence::Hearsay);
+    let probing = ServiceStatus { state: State::HalfOpen, ..in_cluster_trip(Phase::HalfOpen, Evidence::Cluster) };
     let quiet = [well, open, probing].map(|service| ServiceStatus { peers: vec![], ..service });
     let text = render(&page(quiet.into()), WithPeers::Yes, PLAIN);
     let expected = "\
@@ -233,7 +234,7 @@ fn one_service_shows_the_evidence_and_who_gave_it_over_the_judged_span() {
     let all = DigestFlags { standing: true, sick: true, deaf: true, advisory: true, wanted: true };
     let testifying = PeerDigest { opening: Some(stay), zone: Some("eu-1b".into()), ..peer("web-3", all) };
     let peers = vec![peer("web-2", DigestFlags::default()), testifying];
-    let service = ServiceStatus { peers, ..in_opening(Phase::Open, Evidence::Cluster) };
+    let service = ServiceStatus { peers, ..in_cluster_trip(Phase::Open, Evidence::Cluster) };
     let text = status_detail::render(&page(vec![]), &service, WithPeers::Yes, PLAIN);
     let head = "
 payments: down for 800ms on 2 hosts; next probe in 1.2s
@@ -260,7 +261,7 @@ fn the_document_of_a_status_has_the_evidence_too() {
         opening: Some(PeerOpening { number: 3, phase: Phase::HalfOpen, since_ms: 100 }),
         ..peer("web-3", DigestFlags { deaf: true, ..DigestFlags::default() })
     };
-    let service = ServiceStatus { peers: vec![peer], ..in_opening(Phase::Open, Evidence::Hearsay) };
+    let service = ServiceStatus { peers: vec![peer], ..in_cluster_trip(Phase::Open, Evidence::Hearsay) };
     let document = serde_json::to_value(page(vec![service]).status.document()).unwrap();
     let agent = &document["agent"];
     assert_eq!((&agent["deaf"], &agent["authority"]), (&false.into(), &"authoritative".into()));
@@ -370,7 +371,7 @@ fn detail(seen: &StatusView) -> String {
 #[test]
 fn dead_service_shows_its_cause_and_no_judgement() {
     let recovery = Some(Recovery::Probing { good: 0, needed: 3 });
-    let probing = in_opening(Phase::HalfOpen, Evidence::Cluster);
+    let probing = in_cluster_trip(Phase::HalfOpen, Evidence::Cluster);
     let mut seen = page(vec![ServiceStatus { state: State::HalfOpen, since_ms: 19_000, recovery, ..probing }]);
     let kind = |kind: &str, last_ms, counts| KindCount { kind: kind.into(), calls: 9, last_ms, counts };
     let failures = vec![kind("connect", 900_000, true), kind("http_503", 300, true), kind("http_404", 5, false)];

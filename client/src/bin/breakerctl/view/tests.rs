@@ -54,10 +54,10 @@ fn a_permit_is_printed_so_that_it_can_be_reported() {
 #[test]
 fn a_refusal_says_who_why_and_until_when() {
     let own = "rejected: payments is open: failure rate 60 % >= 50 %; retry after 12.5s\n";
-    assert_eq!(refused("payments", &rejection("payments"), Screen::PIPE), own);
+    assert_eq!(rejected("payments", &rejection("payments"), Screen::PIPE), own);
     let above = "rejected: parent payments is open: failure rate 60 % >= 50 %; retry after 12.5s\n";
-    assert_eq!(refused("payments/1", &rejection("payments"), Screen::PIPE), above);
-    let document = written(&AnswerDocument::refused("payments", &rejection("payments"), None));
+    assert_eq!(rejected("payments/1", &rejection("payments"), Screen::PIPE), above);
+    let document = written(&AnswerDocument::rejected("payments", &rejection("payments"), None));
     assert_eq!((&document["allowed"], &document["rejection"]["state"]), (&json!(false), &json!("open")));
 }
 
@@ -83,18 +83,18 @@ rejected: payments is open: failure rate 60 % >= 50 %; retry after 12.5s
   evidence calls on this host and its peers, cluster trip 3: 61 of 80 calls
            failed in 16.3s (threshold 54) on 9 of 20 hosts (threshold 6)
 ";
-    assert_eq!(refused("payments", &by_cluster, PLAIN), expected);
-    let document = written(&AnswerDocument::refused("payments", &by_cluster, None));
+    assert_eq!(rejected("payments", &by_cluster, PLAIN), expected);
+    let document = written(&AnswerDocument::rejected("payments", &by_cluster, None));
     assert_eq!((&document["rejection"]["number"], &document["rejection"]["evidence"]), (&json!(3), &json!("cluster")));
     assert_eq!(document["rejection"]["judged"]["failing_hosts"], 9);
     let by_breakers = JudgementStatus { failed: 29, standing_hosts: 9, ..judged };
     let by_breakers = Rejection { judged: Some(by_breakers), ..by_cluster.clone() };
     let expected = "breakers tripped on 9 of 20 hosts (threshold 6); 29 of 80 calls failed in 16.3s\n";
-    let text = refused("payments", &by_breakers, Screen::PIPE);
+    let text = rejected("payments", &by_breakers, Screen::PIPE);
     assert!(text.ends_with(expected), "{text}");
     let hearsay = Rejection { evidence: Evidence::Hearsay, ..by_cluster };
     let expected = "\n  evidence calls on other hosts, cluster trip 3: 61 of 80 calls";
-    assert!(refused("payments", &hearsay, PLAIN).contains(expected));
+    assert!(rejected("payments", &hearsay, PLAIN).contains(expected));
 }
 
 #[test]

@@ -3,16 +3,16 @@
 use super::*;
 
 /// Two hosts have failed calls, which is reason enough; host 0 has made so many good ones since. All at 10 s.
-fn good_calls(count: usize) -> Stand {
-    let stand = stand(10, vec![]);
-    stand.until(10_000).call(1, "a", AttemptOutcome::Failed).call(2, "a", AttemptOutcome::Failed);
-    calls_well(&stand, 0, "a", count);
-    stand
+fn good_calls(count: usize) -> Fixture {
+    let fixture = fixture(10, vec![]);
+    fixture.until(10_000).call(1, "a", AttemptOutcome::Failed).call(2, "a", AttemptOutcome::Failed);
+    calls_well(&fixture, 0, "a", count);
+    fixture
 }
 
-fn calls_well(stand: &Stand, host: usize, service: &str, count: usize) {
+fn calls_well(fixture: &Fixture, host: usize, service: &str, count: usize) {
     for _ in 0..count {
-        stand.call(host, service, AttemptOutcome::Good);
+        fixture.call(host, service, AttemptOutcome::Good);
     }
 }
 
@@ -20,9 +20,9 @@ fn calls_well(stand: &Stand, host: usize, service: &str, count: usize) {
 fn s1_three_good_calls_of_its_own_keep_a_host_out_however_it_enters() {
     for entered in [started(1), adopted(1)] {
         for (count, expected) in [(2, false), (3, true)] {
-            let stand = good_calls(count);
-            stand.until(10_100).enters(0, "a", entered);
-            assert_eq!(breaks(&stand, "S1"), expected, "{count} good calls");
+            let fixture = good_calls(count);
+            fixture.until(10_100).enters(0, "a", entered);
+            assert_eq!(breaks(&fixture, "S1"), expected, "{count} good calls");
         }
     }
 }
@@ -30,20 +30,20 @@ fn s1_three_good_calls_of_its_own_keep_a_host_out_however_it_enters() {
 #[test]
 fn s1_good_calls_count_from_when_the_agent_was_told_to_the_end_of_the_whole_buckets() {
     for (at, expected) in [(10_009, false), (10_010, true), (10_192, true), (10_193, false)] {
-        let stand = good_calls(3);
-        stand.until(at).enters(0, "a", started(1));
-        assert_eq!(breaks(&stand, "S1"), expected, "at {at} ms");
+        let fixture = good_calls(3);
+        fixture.until(at).enters(0, "a", started(1));
+        assert_eq!(breaks(&fixture, "S1"), expected, "at {at} ms");
     }
 }
 
 #[test]
 fn s1_a_failed_call_of_its_own_is_a_reason_until_it_is_forgotten() {
     for (at, expected) in [(10_330, false), (10_331, true)] {
-        let stand = good_calls(0);
-        stand.call(0, "a", AttemptOutcome::Failed).until(10_250);
-        calls_well(&stand, 0, "a", 3);
-        stand.until(at).enters(0, "a", started(1));
-        assert_eq!(breaks(&stand, "S1"), expected, "at {at} ms");
+        let fixture = good_calls(0);
+        fixture.call(0, "a", AttemptOutcome::Failed).until(10_250);
+        calls_well(&fixture, 0, "a", 3);
+        fixture.until(at).enters(0, "a", started(1));
+        assert_eq!(breaks(&fixture, "S1"), expected, "at {at} ms");
     }
 }
 
@@ -51,13 +51,13 @@ fn s1_a_failed_call_of_its_own_is_a_reason_until_it_is_forgotten() {
 fn s1_what_a_host_saw_before_it_closed_or_started_is_forgotten() {
     for (since, expected) in [(9_770, true), (9_771, false)] {
         for closes in [true, false] {
-            let stand = stand(10, vec![]);
-            stand.until(9_000).enters(0, "a", adopted(1)).lives(1, HostChange::Crashed).until(since);
-            stand.closes(0, "a").lives(1, HostChange::Started).until(10_000);
+            let fixture = fixture(10, vec![]);
+            fixture.until(9_000).enters(0, "a", adopted(1)).lives(1, HostChange::Crashed).until(since);
+            fixture.closes(0, "a").lives(1, HostChange::Started).until(10_000);
             let host = usize::from(!closes);
-            calls_well(&stand, host, "a", 3);
-            stand.until(10_100).enters(host, "a", adopted(2));
-            assert_eq!(breaks(&stand, "S1"), expected, "host {host} since {since} ms");
+            calls_well(&fixture, host, "a", 3);
+            fixture.until(10_100).enters(host, "a", adopted(2));
+            assert_eq!(breaks(&fixture, "S1"), expected, "host {host} since {since} ms");
         }
     }
 }
@@ -65,44 +65,44 @@ fn s1_what_a_host_saw_before_it_closed_or_started_is_forgotten() {
 #[test]
 fn s1_of_more_good_calls_than_are_remembered_the_oldest_are_forgotten() {
     for (count, expected) in [(13, true), (14, false)] {
-        let stand = good_calls(3);
-        stand.until(10_100);
+        let fixture = good_calls(3);
+        fixture.until(10_100);
         // The agent has not been told of these.
-        calls_well(&stand, 0, "a", count);
-        stand.enters(0, "a", started(1));
-        assert_eq!(breaks(&stand, "S1"), expected, "{count} more");
+        calls_well(&fixture, 0, "a", count);
+        fixture.enters(0, "a", started(1));
+        assert_eq!(breaks(&fixture, "S1"), expected, "{count} more");
     }
 }
 
 #[test]
 fn s1_a_member_moves_whatever_its_probes_say() {
-    let stand = stand(10, vec![]);
-    stand.until(5_000).enters(0, "a", adopted(1)).until(10_000);
-    calls_well(&stand, 0, "a", 3);
-    stand.until(10_100).enters(0, "a", adopted(2));
-    assert!(!breaks(&stand, "S1"));
+    let fixture = fixture(10, vec![]);
+    fixture.until(5_000).enters(0, "a", adopted(1)).until(10_000);
+    calls_well(&fixture, 0, "a", 3);
+    fixture.until(10_100).enters(0, "a", adopted(2));
+    assert!(!breaks(&fixture, "S1"));
 }
 
 #[test]
 fn s1_of_what_has_children_nothing_is_promised() {
-    let stand = Stand::of(&run(3, &["a/x"], vec![]));
-    stand.until(10_000);
-    calls_well(&stand, 0, "a/x", 3);
-    stand.until(10_100).enters(0, "a", adopted(1));
-    assert!(!breaks(&stand, "S1"));
-    stand.enters(0, "a/x", adopted(1));
-    assert!(breaks(&stand, "S1"));
+    let fixture = Fixture::of(&run(3, &["a/x"], vec![]));
+    fixture.until(10_000);
+    calls_well(&fixture, 0, "a/x", 3);
+    fixture.until(10_100).enters(0, "a", adopted(1));
+    assert!(!breaks(&fixture, "S1"));
+    fixture.enters(0, "a/x", adopted(1));
+    assert!(breaks(&fixture, "S1"));
 }
 
 #[test]
 fn s1_what_a_sick_host_sees_counts_nowhere() {
     for (outlier, expected) in [(true, false), (false, true)] {
-        let stand = good_calls(3);
-        stand.say(0, HostNotice::Outlier(true)).say(0, HostNotice::Outlier(outlier)).until(10_100).enters(
+        let fixture = good_calls(3);
+        fixture.say(0, HostNotice::Outlier(true)).say(0, HostNotice::Outlier(outlier)).until(10_100).enters(
             0,
             "a",
             started(1),
         );
-        assert_eq!(breaks(&stand, "S1"), expected);
+        assert_eq!(breaks(&fixture, "S1"), expected);
     }
 }

@@ -15,10 +15,10 @@ fn quota() -> FaultKind {
 }
 
 /// Returns a world at `ms` that had a fault from 1 s to 2 s.
-fn after(what: &FaultKind, ms: u64) -> Stand {
-    let stand = stand(2, vec![fault(1, 2, what.clone())]);
-    stand.until(1_000).fault(0, FaultEdge::Begins).until(2_000).fault(0, FaultEdge::Ends).until(ms);
-    stand
+fn after(what: &FaultKind, ms: u64) -> Fixture {
+    let fixture = fixture(2, vec![fault(1, 2, what.clone())]);
+    fixture.until(1_000).fault(0, FaultEdge::Begins).until(2_000).fault(0, FaultEdge::Ends).until(ms);
+    fixture
 }
 
 #[test]
@@ -32,9 +32,9 @@ fn a_limit_for_overdue_calls_needs_a_recent_hang_of_that_service() {
         (quota(), 2_000, true),
         (FaultKind::Pause { hosts: vec![1] }, 2_000, true),
     ] {
-        let stand = after(&what, ms);
-        stand.world.limited(1, stand.path("a"), "3 calls overdue");
-        assert_eq!(breaks(&stand, "S15"), is_broken, "{what:?} at {ms} ms");
+        let fixture = after(&what, ms);
+        fixture.world.limited(1, fixture.path("a"), "3 calls overdue");
+        assert_eq!(breaks(&fixture, "S15"), is_broken, "{what:?} at {ms} ms");
     }
 }
 
@@ -50,8 +50,12 @@ fn a_ramp_from_closed_needs_a_recent_overload() {
 
 #[test]
 fn a_limit_protects_a_host_but_is_no_trip() {
-    let stand = stand(1, vec![fault(1, 9, hang("a"))]);
-    stand.until(1_000).fault(0, FaultEdge::Begins).until(1_500).world.limited(0, stand.path("a"), "3 calls overdue");
-    stand.until(5_000).changes(0, "a", StateKind::Open);
-    assert_eq!((stand.metric("all_protected_ms"), stand.metric("first_trip_ms")), (Some(500.0), Some(4_000.0)));
+    let fixture = fixture(1, vec![fault(1, 9, hang("a"))]);
+    fixture.until(1_000).fault(0, FaultEdge::Begins).until(1_500).world.limited(
+        0,
+        fixture.path("a"),
+        "3 calls overdue",
+    );
+    fixture.until(5_000).changes(0, "a", StateKind::Open);
+    assert_eq!((fixture.metric("all_protected_ms"), fixture.metric("first_trip_ms")), (Some(500.0), Some(4_000.0)));
 }

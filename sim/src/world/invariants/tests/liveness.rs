@@ -3,22 +3,22 @@
 use super::*;
 
 /// A service that dies at 10 s for 10 hosts, and so many calls of theirs that fail.
-fn dying(failed: usize) -> Stand {
-    let stand = stand(10, vec![fault(10, 20, down()), fault(10, 20, FaultKind::Loss { share: 0.3 })]);
-    stand.until(10_000).fault(0, FaultEdge::Begins);
+fn dying(failed: usize) -> Fixture {
+    let fixture = fixture(10, vec![fault(10, 20, down()), fault(10, 20, FaultKind::Loss { share: 0.3 })]);
+    fixture.until(10_000).fault(0, FaultEdge::Begins);
     for call in 0..failed {
-        stand.call(call % 10, "a", AttemptOutcome::Failed);
+        fixture.call(call % 10, "a", AttemptOutcome::Failed);
     }
-    stand
+    fixture
 }
 
 fn protected(failed: usize) -> Vec<String> {
-    let stand = dying(failed);
-    stand.until(10_200);
+    let fixture = dying(failed);
+    fixture.until(10_200);
     for host in 0..10 {
-        stand.enters(host, "a", started(1));
+        fixture.enters(host, "a", started(1));
     }
-    stand.broken()
+    fixture.broken()
 }
 
 #[test]
@@ -30,32 +30,32 @@ fn l1_an_outage_costs_few_calls() {
 #[test]
 fn l1_an_outage_nobody_refuses_costs_too_many_in_the_end() {
     for (failed, expected) in [(60, false), (61, true)] {
-        let stand = dying(failed);
-        stand.until(20_000).fault(0, FaultEdge::Ends);
-        assert_eq!(breaks(&stand, "L1"), expected);
+        let fixture = dying(failed);
+        fixture.until(20_000).fault(0, FaultEdge::Ends);
+        assert_eq!(breaks(&fixture, "L1"), expected);
     }
 }
 
 #[test]
 fn l1_calls_that_fail_after_a_short_outage_were_on_their_way() {
-    let stand = dying(60);
-    let hanging: Vec<_> = (0..40).map(|call| stand.hangs(call % 10, "a")).collect();
-    stand.until(10_600).fault(0, FaultEdge::Ends).until(11_000);
+    let fixture = dying(60);
+    let hanging: Vec<_> = (0..40).map(|call| fixture.hangs(call % 10, "a")).collect();
+    fixture.until(10_600).fault(0, FaultEdge::Ends).until(11_000);
     hanging.into_iter().for_each(|fail| fail());
-    assert!(!breaks(&stand, "L1"));
+    assert!(!breaks(&fixture, "L1"));
 }
 
 #[test]
 fn l1_judges_no_outage_that_something_else_clouds() {
-    let clouds: [fn(&Stand) -> &Stand; 3] = [
-        |stand| stand.fault(1, FaultEdge::Begins),
-        |stand| stand.lives(9, HostChange::Crashed),
-        |stand| stand.lives(9, HostChange::Paused),
+    let clouds: [fn(&Fixture) -> &Fixture; 3] = [
+        |fixture| fixture.fault(1, FaultEdge::Begins),
+        |fixture| fixture.lives(9, HostChange::Crashed),
+        |fixture| fixture.lives(9, HostChange::Paused),
     ];
     for cloud in clouds {
-        let stand = dying(100);
-        cloud(&stand).until(20_000).fault(0, FaultEdge::Ends);
-        assert_eq!(stand.broken(), [""; 0]);
+        let fixture = dying(100);
+        cloud(&fixture).until(20_000).fault(0, FaultEdge::Ends);
+        assert_eq!(fixture.broken(), [""; 0]);
     }
 }
 
@@ -63,54 +63,54 @@ fn l1_judges_no_outage_that_something_else_clouds() {
 fn l1_leaves_it_to_a_scenario_that_says_itself_how_many_may_fail() {
     let mut generous = run(10, &["a"], vec![fault(10, 20, down())]);
     generous.scenario.expect.insert("doomed_calls".to_owned(), 1_000.0);
-    let stand = Stand::of(&generous);
-    stand.until(10_000).fault(0, FaultEdge::Begins);
+    let fixture = Fixture::of(&generous);
+    fixture.until(10_000).fault(0, FaultEdge::Begins);
     for call in 0..100 {
-        stand.call(call % 10, "a", AttemptOutcome::Failed);
+        fixture.call(call % 10, "a", AttemptOutcome::Failed);
     }
-    stand.until(20_000).fault(0, FaultEdge::Ends);
-    assert_eq!(stand.broken(), [""; 0]);
+    fixture.until(20_000).fault(0, FaultEdge::Ends);
+    assert_eq!(fixture.broken(), [""; 0]);
 }
 
 #[test]
 fn l2_what_is_well_closes() {
-    let stand = opened(10, vec![fault(10, 20, down())]);
-    stand.fault(0, FaultEdge::Begins).until(20_000).fault(0, FaultEdge::Ends).until(30_000);
-    assert_eq!(stand.broken(), [""; 0]);
+    let fixture = opened(10, vec![fault(10, 20, down())]);
+    fixture.fault(0, FaultEdge::Begins).until(20_000).fault(0, FaultEdge::Ends).until(30_000);
+    assert_eq!(fixture.broken(), [""; 0]);
     for host in 0..9 {
-        stand.closes(host, "a");
+        fixture.closes(host, "a");
     }
-    assert_eq!(stand.until(40_000).broken(), ["L2"]);
+    assert_eq!(fixture.until(40_000).broken(), ["L2"]);
 }
 
 #[test]
 fn l2_nothing_is_asked_while_a_fault_is_in_force_or_nobody_calls() {
-    let stand = opened(10, vec![fault(10, 20, down())]);
-    stand.fault(0, FaultEdge::Begins).until(300_000);
-    assert_eq!(stand.broken(), [""; 0]);
+    let fixture = opened(10, vec![fault(10, 20, down())]);
+    fixture.fault(0, FaultEdge::Begins).until(300_000);
+    assert_eq!(fixture.broken(), [""; 0]);
 
     let mut seldom = run(10, &["a"], vec![]);
     seldom.scenario.callers[0].rate = 1.0 / 60.0;
-    let stand = Stand::of(&seldom);
-    stand.until(10_000).call(0, "a", AttemptOutcome::Failed).changes(0, "a", StateKind::Open).until(300_000);
-    assert!(!breaks(&stand, "L2"));
+    let fixture = Fixture::of(&seldom);
+    fixture.until(10_000).call(0, "a", AttemptOutcome::Failed).changes(0, "a", StateKind::Open).until(300_000);
+    assert!(!breaks(&fixture, "L2"));
 }
 
 #[test]
 fn l2_a_reopening_takes_its_time_only_if_a_call_had_failed() {
     for (failed, expected) in [(1, false), (0, true)] {
-        let stand = opened(10, vec![]);
+        let fixture = opened(10, vec![]);
         for host in 1..10 {
-            stand.closes(host, "a");
+            fixture.closes(host, "a");
         }
         for round in 1..10 {
-            stand.until(10_000 + round * 4_000);
+            fixture.until(10_000 + round * 4_000);
             for _ in 0..failed {
-                stand.call(1, "a", AttemptOutcome::Failed);
+                fixture.call(1, "a", AttemptOutcome::Failed);
             }
-            stand.changes(0, "a", StateKind::HalfOpen).changes(0, "a", StateKind::Open);
+            fixture.changes(0, "a", StateKind::HalfOpen).changes(0, "a", StateKind::Open);
         }
-        assert_eq!(breaks(&stand, "L2"), expected);
+        assert_eq!(breaks(&fixture, "L2"), expected);
     }
 }
 
@@ -118,35 +118,35 @@ fn l2_a_reopening_takes_its_time_only_if_a_call_had_failed() {
 #[test]
 fn l2_to_close_and_open_again_is_not_to_close() {
     for (apart, expected) in [(0, true), (11_000, false)] {
-        let stand = opened(4, vec![]);
+        let fixture = opened(4, vec![]);
         for number in 2..8 {
-            stand.until(stand.now().as_millis() as u64 + 3_000);
+            fixture.until(fixture.now().as_millis() as u64 + 3_000);
             for host in 0..4 {
-                stand.closes(host, "a");
+                fixture.closes(host, "a");
             }
-            stand.until(stand.now().as_millis() as u64 + apart);
+            fixture.until(fixture.now().as_millis() as u64 + apart);
             for host in 0..4 {
-                stand.enters(host, "a", adopted(number));
+                fixture.enters(host, "a", adopted(number));
             }
         }
-        assert_eq!(breaks(&stand, "L2"), expected);
+        assert_eq!(breaks(&fixture, "L2"), expected);
     }
 }
 
 /// All hosts HalfOpen from 12 s to 18 s without a probe, while so many calls come in each bin.
 fn half_open(calls: usize) -> Vec<String> {
-    let stand = opened(10, vec![]);
-    stand.until(12_000);
+    let fixture = opened(10, vec![]);
+    fixture.until(12_000);
     for host in 0..10 {
-        stand.half_opens(host, "a");
+        fixture.half_opens(host, "a");
     }
     for bin in 121..=180 {
-        stand.until(bin * 100);
+        fixture.until(bin * 100);
         for _ in 0..calls {
-            stand.asks(1, "a");
+            fixture.asks(1, "a");
         }
     }
-    stand.broken()
+    fixture.broken()
 }
 
 #[test]
@@ -157,51 +157,51 @@ fn l3_where_calls_arrive_probes_go() {
 
 #[test]
 fn l5_after_a_heal_there_is_one_number() {
-    let stand = stand(10, vec![fault(10, 20, partition(0..5, 5..10))]);
-    stand.until(10_000).fault(0, FaultEdge::Begins);
+    let fixture = fixture(10, vec![fault(10, 20, partition(0..5, 5..10))]);
+    fixture.until(10_000).fault(0, FaultEdge::Begins);
     for host in 5..10 {
-        stand.call(host, "a", AttemptOutcome::Failed).enters(host, "a", started(if host < 8 { 1 } else { 2 }));
+        fixture.call(host, "a", AttemptOutcome::Failed).enters(host, "a", started(if host < 8 { 1 } else { 2 }));
     }
-    stand.until(20_000).fault(0, FaultEdge::Ends).until(60_000);
-    assert!(breaks(&stand, "L5"), "{:?}", stand.broken());
+    fixture.until(20_000).fault(0, FaultEdge::Ends).until(60_000);
+    assert!(breaks(&fixture, "L5"), "{:?}", fixture.broken());
 }
 
 #[test]
 fn l5_hosts_on_their_way_to_one_number_have_the_time_they_need() {
-    let stand = opened(10, vec![]);
-    stand.enters(0, "a", started(2)).until(14_000);
+    let fixture = opened(10, vec![]);
+    fixture.enters(0, "a", started(2)).until(14_000);
     for host in 1..10 {
-        stand.enters(host, "a", adopted(2));
+        fixture.enters(host, "a", adopted(2));
     }
-    assert_eq!(stand.until(15_000).broken(), [""; 0]);
+    assert_eq!(fixture.until(15_000).broken(), [""; 0]);
 }
 
 /// One of ten restarts while the others are in an opening; what happens then is up to the test.
-fn restarted(then: impl Fn(&Stand)) -> Vec<String> {
-    let stand = opened(10, vec![fault(5, 100, down())]);
-    stand
+fn restarted(then: impl Fn(&Fixture)) -> Vec<String> {
+    let fixture = opened(10, vec![fault(5, 100, down())]);
+    fixture
         .fault(0, FaultEdge::Begins)
         .lives(0, HostChange::Crashed)
         .until(11_000)
         .lives(0, HostChange::Started)
         .asks(0, "a");
-    then(&stand);
-    stand.until(16_300).broken()
+    then(&fixture);
+    fixture.until(16_300).broken()
 }
 
 #[test]
 fn l6_who_restarts_adopts_where_most_are() {
     assert_eq!(restarted(|_| ()), ["L6"]);
-    let adopts = |stand: &Stand| drop(stand.until(14_000).enters(0, "a", adopted(1)).broken());
+    let adopts = |fixture: &Fixture| drop(fixture.until(14_000).enters(0, "a", adopted(1)).broken());
     assert_eq!(restarted(adopts), [""; 0]);
 }
 
 #[test]
 fn l6_good_calls_and_the_others_leaving_excuse_it() {
-    assert_eq!(restarted(|stand| drop(stand.call(0, "a", AttemptOutcome::Good).broken())), [""; 0]);
-    let most_leave = |stand: &Stand| {
+    assert_eq!(restarted(|fixture| drop(fixture.call(0, "a", AttemptOutcome::Good).broken())), [""; 0]);
+    let most_leave = |fixture: &Fixture| {
         for host in 1..6 {
-            stand.closes(host, "a");
+            fixture.closes(host, "a");
         }
     };
     assert_eq!(restarted(most_leave), [""; 0]);
@@ -209,16 +209,16 @@ fn l6_good_calls_and_the_others_leaving_excuse_it() {
 
 /// One of ten is stopped for 30 s, while the others move on to another opening; when it follows, if ever.
 fn stopped(follows_at: Option<u64>) -> Vec<String> {
-    let stand = opened(10, vec![fault(5, 100, down())]);
-    stand.fault(0, FaultEdge::Begins).lives(0, HostChange::Paused).until(40_000);
+    let fixture = opened(10, vec![fault(5, 100, down())]);
+    fixture.fault(0, FaultEdge::Begins).lives(0, HostChange::Paused).until(40_000);
     for host in 1..10 {
-        stand.enters(host, "a", adopted(2));
+        fixture.enters(host, "a", adopted(2));
     }
-    stand.lives(0, HostChange::Resumed);
+    fixture.lives(0, HostChange::Resumed);
     if let Some(at) = follows_at {
-        stand.until(at).enters(0, "a", adopted(2));
+        fixture.until(at).enters(0, "a", adopted(2));
     }
-    stand.until(45_300).broken()
+    fixture.until(45_300).broken()
 }
 
 #[test]
@@ -229,12 +229,12 @@ fn l7_who_was_stopped_takes_the_place_of_the_others() {
 
 /// One of twenty is sick from 20 s on; when it is told, if ever.
 fn outlier(updated_at: Option<u64>) -> Vec<String> {
-    let stand = stand(20, vec![fault(20, 60, FaultKind::SickHost { hosts: vec![3], fails: 1.0 })]);
-    stand.until(20_000).fault(0, FaultEdge::Begins);
+    let fixture = fixture(20, vec![fault(20, 60, FaultKind::SickHost { hosts: vec![3], fails: 1.0 })]);
+    fixture.until(20_000).fault(0, FaultEdge::Begins);
     if let Some(at) = updated_at {
-        stand.until(at).say(3, HostNotice::Outlier(true));
+        fixture.until(at).say(3, HostNotice::Outlier(true));
     }
-    stand.until(40_000).broken()
+    fixture.until(40_000).broken()
 }
 
 #[test]
@@ -247,11 +247,11 @@ fn l8_a_sick_host_is_told_within_ten_seconds() {
 #[test]
 fn l8_a_cured_host_closes() {
     for (closes_at, expected) in [(42_000, &[] as &[&str]), (100_000, &["L8"])] {
-        let stand = stand(20, vec![fault(20, 40, FaultKind::SickHost { hosts: vec![3], fails: 1.0 })]);
-        stand.until(20_000).fault(0, FaultEdge::Begins).until(21_000).say(3, HostNotice::Outlier(true));
-        stand.changes(3, "a", StateKind::Open).until(40_000).fault(0, FaultEdge::Ends);
-        stand.until(closes_at).changes(3, "a", StateKind::HalfOpen).changes(3, "a", StateKind::Closed);
-        assert_eq!(stand.broken(), expected);
+        let fixture = fixture(20, vec![fault(20, 40, FaultKind::SickHost { hosts: vec![3], fails: 1.0 })]);
+        fixture.until(20_000).fault(0, FaultEdge::Begins).until(21_000).say(3, HostNotice::Outlier(true));
+        fixture.changes(3, "a", StateKind::Open).until(40_000).fault(0, FaultEdge::Ends);
+        fixture.until(closes_at).changes(3, "a", StateKind::HalfOpen).changes(3, "a", StateKind::Closed);
+        assert_eq!(fixture.broken(), expected);
     }
 }
 
@@ -259,7 +259,7 @@ fn l8_a_cured_host_closes() {
 fn l8_expects_nothing_of_a_host_that_calls_little() {
     let mut run = run(20, &["a", "b", "c"], vec![fault(20, 60, FaultKind::SickHost { hosts: vec![3], fails: 1.0 })]);
     run.scenario.callers[0] = Callers { rate: 4.9, ..run.scenario.callers[0].clone() };
-    let stand = Stand::of(&run);
-    stand.until(20_000).fault(0, FaultEdge::Begins).until(40_000);
-    assert_eq!(stand.broken(), [""; 0]);
+    let fixture = Fixture::of(&run);
+    fixture.until(20_000).fault(0, FaultEdge::Begins).until(40_000);
+    assert_eq!(fixture.broken(), [""; 0]);
 }

@@ -8,16 +8,16 @@ use super::*;
 use crate::world::{Reply, Status};
 
 /// Three hosts with disks. The last never calls.
-fn operated(faults: Vec<Fault>) -> Stand {
+fn operated(faults: Vec<Fault>) -> Fixture {
     let mut run = run(3, &["a"], faults);
     run.scenario.saved_state = true;
     run.scenario.callers[0].hosts = vec![0, 1];
-    Stand::of(&run)
+    Fixture::of(&run)
 }
 
-fn order(stand: &Stand, host: usize, action: Action, seconds: Option<u64>, reply: Reply) {
-    let order = stand.world.overridden(host, "a", action, seconds.map(Duration::from_secs));
-    stand.world.replied(order, reply);
+fn order(fixture: &Fixture, host: usize, action: Action, seconds: Option<u64>, reply: Reply) {
+    let order = fixture.world.overridden(host, "a", action, seconds.map(Duration::from_secs));
+    fixture.world.replied(order, reply);
 }
 
 fn status(state: State) -> Status {
@@ -25,58 +25,58 @@ fn status(state: State) -> Status {
     Status { states: [("a".to_owned(), state)].into(), live_peers, ..Status::default() }
 }
 
-fn shows(stand: &Stand, host: usize, state: State) -> &Stand {
-    stand.world.polled(host, &status(state));
-    stand
+fn shows(fixture: &Fixture, host: usize, state: State) -> &Fixture {
+    fixture.world.polled(host, &status(state));
+    fixture
 }
 
 #[test]
 fn a_force_open_is_a_cause_only_while_it_lasts_and_if_it_was_not_refused() {
     for (ms, reply, is_broken) in
-        [(10_000, Reply::Accepted, false), (11_000, Reply::Accepted, true), (1_000, Reply::Refused, true)]
+        [(10_000, Reply::Accepted, false), (11_000, Reply::Accepted, true), (1_000, Reply::Rejected, true)]
     {
-        let stand = operated(vec![]);
-        order(&stand, 0, Action::ForceOpen, Some(10), reply);
-        assert_eq!(breaks(shows(stand.until(ms), 2, State::ForcedOpen), "S14"), is_broken, "{ms} {reply:?}");
+        let fixture = operated(vec![]);
+        order(&fixture, 0, Action::ForceOpen, Some(10), reply);
+        assert_eq!(breaks(shows(fixture.until(ms), 2, State::ForcedOpen), "S14"), is_broken, "{ms} {reply:?}");
     }
 }
 
 #[test]
 fn an_idle_host_must_close_after_an_override() {
     for (ms, is_broken) in [(49_000, false), (51_000, true)] {
-        let stand = operated(vec![]);
-        order(&stand, 0, Action::ForceOpen, Some(10), Reply::Accepted);
-        shows(stand.until(10_000), 2, State::ForcedOpen);
-        assert_eq!(breaks(shows(stand.until(ms), 2, State::HalfOpen), "S14"), is_broken, "{ms}");
+        let fixture = operated(vec![]);
+        order(&fixture, 0, Action::ForceOpen, Some(10), Reply::Accepted);
+        shows(fixture.until(10_000), 2, State::ForcedOpen);
+        assert_eq!(breaks(shows(fixture.until(ms), 2, State::HalfOpen), "S14"), is_broken, "{ms}");
     }
 }
 
 #[test]
 fn an_outage_is_a_cause_for_as_long_as_it_lasts() {
-    let stand = operated(vec![fault(0, 500, down())]);
-    stand.fault(0, FaultEdge::Begins);
-    assert!(!breaks(shows(stand.until(400_000), 2, State::Open), "S14"));
+    let fixture = operated(vec![fault(0, 500, down())]);
+    fixture.fault(0, FaultEdge::Begins);
+    assert!(!breaks(shows(fixture.until(400_000), 2, State::Open), "S14"));
 }
 
 #[test]
 fn an_order_must_arrive_within_the_settling_time_unless_the_network_is_cut() {
     for (ms, is_cut, is_broken) in [(14_000, false, false), (15_000, false, true), (60_000, true, false)] {
-        let stand = operated(vec![fault(0, 100, partition(0..1, 1..3))]);
+        let fixture = operated(vec![fault(0, 100, partition(0..1, 1..3))]);
         if is_cut {
-            stand.fault(0, FaultEdge::Begins);
+            fixture.fault(0, FaultEdge::Begins);
         }
-        order(&stand, 0, Action::Disable, None, Reply::Accepted);
-        assert_eq!(breaks(shows(stand.until(ms), 1, State::Closed), "L10"), is_broken, "{ms}");
+        order(&fixture, 0, Action::Disable, None, Reply::Accepted);
+        assert_eq!(breaks(shows(fixture.until(ms), 1, State::Closed), "L10"), is_broken, "{ms}");
     }
 }
 
 #[test]
 fn a_revoked_order_must_not_return_after_a_restart() {
-    let stand = operated(vec![]);
-    order(&stand, 0, Action::ForceOpen, None, Reply::Accepted);
-    order(stand.until(5_000), 1, Action::ForceClose, None, Reply::Accepted);
-    shows(stand.until(30_000), 2, State::Closed).lives(2, HostChange::Crashed).lives(2, HostChange::Started);
-    assert!(breaks(shows(&stand, 2, State::ForcedOpen), "L10"));
+    let fixture = operated(vec![]);
+    order(&fixture, 0, Action::ForceOpen, None, Reply::Accepted);
+    order(fixture.until(5_000), 1, Action::ForceClose, None, Reply::Accepted);
+    shows(fixture.until(30_000), 2, State::Closed).lives(2, HostChange::Crashed).lives(2, HostChange::Started);
+    assert!(breaks(shows(&fixture, 2, State::ForcedOpen), "L10"));
 }
 
 #[test]
@@ -86,23 +86,23 @@ fn simultaneous_orders_may_resolve_either_way_but_the_same_way_everywhere() {
         ([State::ForcedOpen, State::ForcedOpen], false),
         ([State::ForcedOpen, State::Disabled], true),
     ] {
-        let stand = operated(vec![]);
-        order(&stand, 0, Action::ForceOpen, None, Reply::Accepted);
-        order(&stand, 1, Action::Disable, None, Reply::Accepted);
-        shows(stand.until(20_000), 0, states[0]);
-        assert_eq!(breaks(shows(&stand, 1, states[1]), "L10"), is_broken, "{states:?}");
+        let fixture = operated(vec![]);
+        order(&fixture, 0, Action::ForceOpen, None, Reply::Accepted);
+        order(&fixture, 1, Action::Disable, None, Reply::Accepted);
+        shows(fixture.until(20_000), 0, states[0]);
+        assert_eq!(breaks(shows(&fixture, 1, states[1]), "L10"), is_broken, "{states:?}");
     }
 }
 
 #[test]
 fn a_running_peer_must_be_listed() {
     for (ms, is_broken) in [(29_000, false), (30_000, true)] {
-        let stand = operated(vec![]);
-        stand
+        let fixture = operated(vec![]);
+        fixture
             .until(ms)
             .world
             .polled(0, &Status { live_peers: [crate::fabric::node_name(1)].into(), ..Status::default() });
-        assert_eq!(breaks(&stand, "L11"), is_broken, "{ms}");
+        assert_eq!(breaks(&fixture, "L11"), is_broken, "{ms}");
     }
 }
 
@@ -115,10 +115,10 @@ fn a_peer_that_is_shutting_down_need_not_be_listed() {
         (rolling.clone(), 49_000, true),
         (rolling, 50_100, false),
     ] {
-        let stand = operated(vec![fault(40, 51, what.clone())]);
+        let fixture = operated(vec![fault(40, 51, what.clone())]);
         let without_h2 = Status { live_peers: [crate::fabric::node_name(1)].into(), ..Status::default() };
-        stand.until(ms).world.polled(0, &without_h2);
-        assert_eq!(breaks(&stand, "L11"), is_broken, "{what:?} at {ms}");
+        fixture.until(ms).world.polled(0, &without_h2);
+        assert_eq!(breaks(&fixture, "L11"), is_broken, "{what:?} at {ms}");
     }
 }
 
@@ -126,13 +126,13 @@ fn a_peer_that_is_shutting_down_need_not_be_listed() {
 fn a_departed_host_is_listed_only_by_its_witnesses_and_for_ten_minutes() {
     use crate::world::HostChange;
     for (ms, has_restarted, is_broken) in [(50_000, false, false), (50_000, true, true), (640_000, false, true)] {
-        let stand = operated(vec![]);
-        stand.world.host_changed(2, Duration::ZERO, HostChange::Crashed);
+        let fixture = operated(vec![]);
+        fixture.world.host_changed(2, Duration::ZERO, HostChange::Crashed);
         if has_restarted {
-            stand.until(40_000).world.host_changed(0, Duration::from_secs(40), HostChange::Started);
+            fixture.until(40_000).world.host_changed(0, Duration::from_secs(40), HostChange::Started);
         }
         let status = Status { departed_peers: [crate::fabric::node_name(2)].into(), ..Status::default() };
-        stand.until(ms).world.polled(0, &status);
-        assert_eq!(breaks(&stand, "S16"), is_broken, "{ms}");
+        fixture.until(ms).world.polled(0, &status);
+        assert_eq!(breaks(&fixture, "S16"), is_broken, "{ms}");
     }
 }

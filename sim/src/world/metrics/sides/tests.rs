@@ -5,30 +5,30 @@ use breaker_agent::core::breaker::state::StateKind;
 use crate::plan::{Cuts, Endpoint, FaultKind};
 use crate::world::FaultEdge;
 use crate::world::calls::AttemptOutcome;
-use crate::world::tests::{Stand, fault, run};
+use crate::world::tests::{Fixture, fault, run};
 
 /// h1 loses the service from 10 to 20 s. It fails for a second, and rejects until 3 s after the heal.
-fn lived(later: Vec<crate::plan::Fault>) -> Stand {
+fn lived(later: Vec<crate::plan::Fault>) -> Fixture {
     let groups = vec![vec![Endpoint::Host(0)], vec![Endpoint::Host(1)]];
     let faults = [vec![fault(10, 20, FaultKind::Partition { groups, cuts: Cuts::All })], later].concat();
-    let stand = Stand::of(&run(2, &["a"], faults));
-    stand.until(10_000).fault(0, FaultEdge::Begins);
+    let fixture = Fixture::of(&run(2, &["a"], faults));
+    fixture.until(10_000).fault(0, FaultEdge::Begins);
     for ms in (10_000..40_000).step_by(100) {
-        match (stand.until(ms), ms) {
-            (_, 11_000) => stand.changes(1, "a", StateKind::Open),
-            (_, 20_000) => stand.fault(0, FaultEdge::Ends),
-            (_, 23_000) => stand.changes(1, "a", StateKind::Closed),
-            _ => &stand,
+        match (fixture.until(ms), ms) {
+            (_, 11_000) => fixture.changes(1, "a", StateKind::Open),
+            (_, 20_000) => fixture.fault(0, FaultEdge::Ends),
+            (_, 23_000) => fixture.changes(1, "a", StateKind::Closed),
+            _ => &fixture,
         };
-        stand.call(0, "a", AttemptOutcome::Good);
+        fixture.call(0, "a", AttemptOutcome::Good);
         match ms {
-            ..11_000 => stand.call(1, "a", AttemptOutcome::Failed),
-            11_000..23_000 => stand.rejects(1, "a"),
-            _ => stand.call(1, "a", AttemptOutcome::Good).call(1, "a", AttemptOutcome::Good),
+            ..11_000 => fixture.call(1, "a", AttemptOutcome::Failed),
+            11_000..23_000 => fixture.rejects(1, "a"),
+            _ => fixture.call(1, "a", AttemptOutcome::Good).call(1, "a", AttemptOutcome::Good),
         };
     }
-    stand.until(40_000);
-    stand
+    fixture.until(40_000);
+    fixture
 }
 
 #[test]
@@ -45,17 +45,21 @@ fn each_side_has_its_own_figures() {
 
 #[test]
 fn a_partition_that_hides_a_service_is_measured_like_an_outage() {
-    let stand = lived(Vec::new());
+    let fixture = lived(Vec::new());
     let names = ["first_trip_ms", "all_protected_ms", "doomed_calls", "recovered_ms", "oracle_recovered_ms"];
-    assert_eq!(names.map(|name| stand.metric(name)), [1_000.0, 1_000.0, 10.0, 2_800.0, 0.0].map(Some));
-    assert!(stand.metric("overshoot").is_some());
+    assert_eq!(names.map(|name| fixture.metric(name)), [1_000.0, 1_000.0, 10.0, 2_800.0, 0.0].map(Some));
+    assert!(fixture.metric("overshoot").is_some());
 }
 
 #[test]
 fn a_later_fault_is_not_blamed_on_the_partition() {
-    let stand = lived(vec![fault(40, 50, FaultKind::SickHost { hosts: vec![0], fails: 1.0 })]);
-    stand.fault(1, FaultEdge::Begins).call(0, "a", AttemptOutcome::Made).changes(0, "a", StateKind::Open).until(45_000);
-    let partition = stand.finish().partitions.remove(0);
+    let fixture = lived(vec![fault(40, 50, FaultKind::SickHost { hosts: vec![0], fails: 1.0 })]);
+    fixture
+        .fault(1, FaultEdge::Begins)
+        .call(0, "a", AttemptOutcome::Made)
+        .changes(0, "a", StateKind::Open)
+        .until(45_000);
+    let partition = fixture.finish().partitions.remove(0);
     assert_eq!((partition.until_s, partition.sides[0].failed_calls), (40.0, 0));
     assert_eq!(partition.sides[1].agreed_ms, Some(3_000.0));
 }

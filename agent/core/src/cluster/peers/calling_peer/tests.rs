@@ -8,22 +8,27 @@ use crate::name::ServiceName;
 use crate::recovery::probes::Probes;
 
 /// One more failed call in each longer span.
-fn told(stay: Option<(u64, Phase)>) -> PeerReport {
+fn told(participation: Option<(u64, Phase)>) -> PeerReport {
     let mut spans = Spans::default();
     for (index, span) in (1..).zip(&mut spans) {
         *span = Span { calls: index, failed: index };
     }
-    let stay = stay.map(|(number, phase)| Stay { number, phase, age: Duration::ZERO, probes: Probes::default() });
-    let flags = Flags { standing: true, ..Flags::default() };
+    let participation = participation.map(|(number, phase)| Participation {
+        number,
+        phase,
+        age: Duration::ZERO,
+        probes: Probes::default(),
+    });
+    let flags = Flags { tripped: true, ..Flags::default() };
     let service = ServiceName::parse("payments").unwrap();
-    let digest = FailureDigest { spans, stay, flags, ..FailureDigest::of(service, StateKind::Closed) };
+    let digest = FailureDigest { spans, participation, flags, ..FailureDigest::of(service, StateKind::Closed) };
     PeerReport { host: HostId::new("a"), incarnation: 1, age: Duration::ZERO, digest }
 }
 
 fn seen(peer_report: &PeerReport, age: Duration, cutoff: Cutoff) -> ([u32; SPANS], bool) {
     let status = HostStatus::default();
     let caller = CallingPeer { host: &peer_report.host, status: &status, rate: 0, latest: Some((peer_report, age)) };
-    (caller.spans(cutoff).0.map(|span| span.failed), caller.is_standing(cutoff))
+    (caller.spans(cutoff).0.map(|span| span.failed), caller.is_tripped(cutoff))
 }
 
 const ALL: [u32; SPANS] = [1, 2, 3, 4, 5, 6, 7];
@@ -60,8 +65,8 @@ fn successes_come_from_the_rate_or_from_a_span_within_the_period() {
 #[test]
 fn one_in_what_we_closed_counts_nowhere_and_one_who_closed_it_or_is_in_a_later_one_does() {
     assert_eq!(seen(&told(Some((3, Phase::HalfOpen))), Duration::ZERO, closed(60_000)), (NOTHING, false));
-    for stay in [(3, Phase::Closed), (4, Phase::Open)] {
-        assert_eq!(seen(&told(Some(stay)), Duration::ZERO, closed(0)).0, ALL, "{stay:?}");
+    for participation in [(3, Phase::Closed), (4, Phase::Open)] {
+        assert_eq!(seen(&told(Some(participation)), Duration::ZERO, closed(0)).0, ALL, "{participation:?}");
     }
 }
 

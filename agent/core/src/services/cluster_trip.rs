@@ -14,7 +14,7 @@ use super::own_probes::OwnProbes;
 use crate::breaker::Breaker;
 use crate::breaker::notice::WayIn;
 use crate::breaker::state::Blame;
-use crate::digest::{Phase, Stay};
+use crate::digest::{Participation, Phase};
 use crate::judgement::Judgement;
 use crate::reason::Reason;
 use crate::recovery::probe_order::ProbeOrder;
@@ -22,8 +22,8 @@ use crate::recovery::probes::ProbeBudget;
 use crate::time::MonoTime;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Opening {
-    pub entering: OpeningEntry,
+pub struct ClusterTrip {
+    pub entering: TripEntry,
     pub order: ProbeOrder,
     pub probes: ProbeBudget,
     pub own: OwnProbes,
@@ -37,14 +37,14 @@ pub struct Opening {
 
 /// How and why a host enters an opening.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct OpeningEntry {
+pub struct TripEntry {
     pub number: u64,
     pub how: WayIn,
     /// How many of the judged callers are in it.
     pub hosts: u32,
     pub judged: Judgement,
     /// Whether none of the host's own calls had failed.
-    pub on_hearsay: bool,
+    pub on_peer_reports: bool,
     /// How long ago the first peer entered it.
     pub been: Duration,
     /// The other pools whose trip was needed to reach the judgement.
@@ -53,19 +53,19 @@ pub struct OpeningEntry {
 
 /// A host's stay in an opening, for display.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct OpeningView {
+pub struct ClusterTripView {
     /// The opening, and how long it has been in its phase.
-    pub stay: Stay,
+    pub participation: Participation,
     /// Whether none of the host's own calls had failed on entry.
-    pub on_hearsay: bool,
+    pub on_peer_reports: bool,
     /// The judgement on entry.
     pub entered_by: Judgement,
     /// How long until its phase ends, if known.
     pub ends_in: Option<Duration>,
 }
 
-impl Opening {
-    pub fn enter(now: MonoTime, entering: OpeningEntry, order: ProbeOrder) -> Self {
+impl ClusterTrip {
+    pub fn enter(now: MonoTime, entering: TripEntry, order: ProbeOrder) -> Self {
         let began = now.before(entering.been);
         Self {
             entering,
@@ -97,20 +97,20 @@ impl Opening {
     }
 
     /// The stay as it is sent to peers.
-    pub fn published(&self, now: MonoTime, breaker: &Breaker) -> Stay {
-        let (phase, since) = match (self.closed, breaker.state().refuses_until()) {
+    pub fn published(&self, now: MonoTime, breaker: &Breaker) -> Participation {
+        let (phase, since) = match (self.closed, breaker.state().open_until()) {
             (Some(closed), _) => (Phase::Closed, closed),
             (None, Some(_)) => (Phase::Open, breaker.since()),
             (None, None) => (Phase::HalfOpen, breaker.since()),
         };
-        Stay { number: self.number(), phase, age: now.since(since), probes: self.probes.published() }
+        Participation { number: self.number(), phase, age: now.since(since), probes: self.probes.published() }
     }
 
-    pub fn view(&self, now: MonoTime, breaker: &Breaker) -> OpeningView {
-        let until = breaker.state().refuses_until().filter(|_| !self.is_closed());
-        OpeningView {
-            stay: self.published(now, breaker),
-            on_hearsay: self.entering.on_hearsay,
+    pub fn view(&self, now: MonoTime, breaker: &Breaker) -> ClusterTripView {
+        let until = breaker.state().open_until().filter(|_| !self.is_closed());
+        ClusterTripView {
+            participation: self.published(now, breaker),
+            on_peer_reports: self.entering.on_peer_reports,
             entered_by: self.entering.judged,
             ends_in: until.map(|until| until.since(now)),
         }
@@ -121,12 +121,12 @@ impl Opening {
     }
 }
 
-impl OpeningEntry {
+impl TripEntry {
     pub fn reason(&self) -> Reason {
         let Judgement { failed, calls, failing_hosts, callers, span, .. } = self.judged;
         match self.how {
             _ if self.tripped_pools > 0 => {
-                Reason::FleetHastened { failed, calls, pools: self.tripped_pools, is_opening: true }
+                Reason::FleetHastened { failed, calls, pools: self.tripped_pools, is_cluster_trip: true }
             }
             WayIn::Started | WayIn::Joined => {
                 // Too few failures did not decide: a quorum of hosts had tripped on their own.

@@ -8,14 +8,14 @@ use breaker_agent::core::breaker::notice::{Notice, Transition};
 use breaker_agent::core::breaker::state::StateKind;
 use breaker_agent::core::reason::Reason;
 
-use crate::outcome::{OpenedBy, OpeningOutcome};
+use crate::outcome::{OpenedBy, TripOutcome};
 
 use super::facts::{Facts, WorldEvent};
 use super::roster::PathId;
 
 /// All breakers that opened, by service and by what did it.
 #[derive(Default)]
-pub(super) struct Openings(BTreeMap<(PathId, OpenedBy), Opened>);
+pub(super) struct Trips(BTreeMap<(PathId, OpenedBy), Opened>);
 
 struct Opened {
     times: u64,
@@ -24,7 +24,7 @@ struct Opened {
     reason: String,
 }
 
-impl Openings {
+impl Trips {
     pub(super) fn see(&mut self, at: Duration, what: &WorldEvent<'_>) {
         let WorldEvent::Notice { host, path, notice: Notice::Changed(changed), .. } = what else { return };
         let Some(by) = opened_by(changed) else { return };
@@ -39,10 +39,10 @@ impl Openings {
     }
 
     /// In order of time.
-    pub(super) fn outcomes(&self, facts: &Facts) -> Vec<OpeningOutcome> {
+    pub(super) fn outcomes(&self, facts: &Facts) -> Vec<TripOutcome> {
         let mut all: Vec<_> = self.0.iter().collect();
         all.sort_by_key(|(key, opened)| (opened.first, **key));
-        let outcome = |((path, by), opened): (&(PathId, OpenedBy), &Opened)| OpeningOutcome {
+        let outcome = |((path, by), opened): (&(PathId, OpenedBy), &Opened)| TripOutcome {
             service: facts.roster.name(*path).to_owned(),
             by: *by,
             times: opened.times,
@@ -76,24 +76,24 @@ pub(super) fn opened_by(changed: &Transition) -> Option<OpenedBy> {
 mod tests {
     use breaker_agent::core::time::MonoTime;
 
-    use super::super::tests::{Stand, run};
+    use super::super::tests::{Fixture, run};
     use super::*;
 
     #[test]
     fn what_a_policy_opened_is_told_apart_from_what_the_cluster_did() {
-        let stand = Stand::of(&run(3, &["pay"], Vec::new()));
+        let fixture = Fixture::of(&run(3, &["pay"], Vec::new()));
         let change = |host, from, to, reason| {
             let changed = Transition { at: MonoTime::START, from, to, reason, retry_after: None };
-            stand.notice(host, "pay", &Notice::Changed(changed));
+            fixture.notice(host, "pay", &Notice::Changed(changed));
         };
         let own = || Reason::ConsecutiveFailures { failures: 2, threshold: 2 };
-        stand.until(1_500);
+        fixture.until(1_500);
         change(0, StateKind::Closed, StateKind::Open, own());
         change(0, StateKind::Open, StateKind::HalfOpen, Reason::RecoveryTimeoutOver);
         change(0, StateKind::HalfOpen, StateKind::Open, Reason::ProbeFailed);
         change(1, StateKind::Closed, StateKind::Open, own());
         change(2, StateKind::Closed, StateKind::Open, Reason::ClusterAdopted { number: 1, hosts: 2, callers: 3 });
-        let openings = stand.finish().openings;
+        let openings = fixture.finish().trips;
         let reported: Vec<_> = openings.iter().map(|one| (one.by, one.times, one.hosts, one.first_s)).collect();
         assert_eq!(reported, [(OpenedBy::Policy, 2, 2, 1.5), (OpenedBy::Cluster, 1, 1, 1.5)]);
         assert_eq!(openings[0].reason, "2 failures in a row (limit 2)");

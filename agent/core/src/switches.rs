@@ -3,14 +3,14 @@
 //! All are on in every real agent, and no configuration can change that. A scenario or a test switches each one off, and
 //! must then see the damage. `agent/docs/rules.md` lists them.
 
-macro_rules! guards {
+macro_rules! switches {
     ($($(#[$meaning:meta])* $name:ident,)*) => {
         #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-        pub struct Guards {
+        pub struct RuleSwitches {
             $($(#[$meaning])* pub $name: bool,)*
         }
 
-        impl Guards {
+        impl RuleSwitches {
             pub const ON: Self = Self { $($name: true,)* };
 
             pub const NAMES: &[&str] = &[$(stringify!($name),)*];
@@ -25,7 +25,7 @@ macro_rules! guards {
     };
 }
 
-guards! {
+switches! {
     /// An opening needs a quorum of failing hosts.
     quorum,
     /// Failures must pass the threshold by a margin that grows with the root of the calls.
@@ -132,7 +132,7 @@ guards! {
     instance_failures,
 }
 
-impl Default for Guards {
+impl Default for RuleSwitches {
     fn default() -> Self {
         Self::ON
     }
