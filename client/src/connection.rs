@@ -12,6 +12,4 @@ pub(crate) mod session;
 pub mod socket_path;
 pub(crate) mod task;
 pub(crate) mod transport;
-#[cfg(feature = "_internal")]
-pub(crate) mod view;
 pub(crate) mod watch;

@@ -2,15 +2,15 @@
 
 use std::time::Duration;
 
-use crate::admin::Reach;
 use crate::call::bulkhead::Bulkhead;
 use crate::call::retry::RetryPolicy;
 use crate::call::service::Service;
 use crate::client::Client;
 use crate::connection::socket_path::Environment;
 use crate::connection::transport::Connector;
-use crate::display::documents::StatusDocument;
 use crate::error::{AskError, CallError};
+use crate::operators::admin::Reach;
+use crate::operators::display::documents::StatusDocument;
 use crate::wire::{CallReport, FallbackUse, HistoryPage, ServiceBaseline};
 
 impl Service {

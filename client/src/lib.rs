@@ -36,29 +36,23 @@
 #![deny(missing_docs)]
 
 mod adapters;
-mod admin;
 mod agent_loss;
 #[cfg(any(feature = "_internal", feature = "balance"))]
 #[doc(hidden)]
 pub mod balance;
 pub mod blocking;
+mod brief;
 mod call;
 mod cancel;
 mod client;
-#[cfg(feature = "_internal")]
-#[doc(hidden)]
-pub mod commands;
 mod connection;
 mod counters;
 pub mod deadline;
-mod display;
 mod earlier_names;
 #[doc(hidden)]
 pub mod encoding;
 mod error;
 mod fast_path;
-#[cfg(feature = "_internal")]
-mod history;
 #[doc(hidden)]
 pub mod instances;
 mod listener;
@@ -66,18 +60,13 @@ mod local_breaker;
 mod name;
 #[doc(hidden)]
 pub mod namespace;
+mod operators;
 mod options;
 mod pool;
-#[doc(hidden)]
-pub mod queries;
 pub mod request;
 #[doc(hidden)]
 pub mod reserve;
 pub mod testing;
-#[doc(hidden)]
-pub mod text;
-#[doc(hidden)]
-pub mod views;
 pub mod wire;
 
 #[cfg(feature = "http")]
@@ -87,7 +76,6 @@ pub use adapters::fault::is_own_fault;
 pub use adapters::layer;
 #[cfg(feature = "reqwest")]
 pub use adapters::middleware;
-pub use admin::{Operation, Reach};
 pub use agent_loss::OnAgentLoss;
 pub use call::acquire::Acquire;
 pub use call::bulkhead::{Bulkhead, BulkheadPermit, BulkheadSlot};
@@ -105,15 +93,21 @@ pub use connection::socket_path;
 pub use connection::transport::{Connector, Stream};
 pub use connection::watch::Watch;
 pub use counters::Counters;
-pub use display::documents::Applied;
-#[doc(hidden)]
-pub use display::{accounts, documents, duration, explain, rejections, summary};
 pub use error::as_error::AsError;
 pub use error::{AskError, CallError, GuardError, Rejected};
 #[doc(hidden)]
 pub use fast_path::retry_account::RetryAccount;
 pub use listener::BreakerEvent;
 pub use local_breaker::LocalBreaker;
+pub use operators::admin::{Operation, Reach};
+#[cfg(feature = "_internal")]
+#[doc(hidden)]
+pub use operators::commands;
+pub use operators::display::documents::Applied;
+#[doc(hidden)]
+pub use operators::display::{accounts, documents, duration, explain, rejections, summary};
+#[doc(hidden)]
+pub use operators::{queries, text, views};
 pub use options::{AcquireOptions, DEADLINE_MAX, MeasuredBy, Options};
 pub use wire::{CallReport, Outcome, State};
 

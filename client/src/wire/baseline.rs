@@ -4,7 +4,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use crate::text::brief_us;
+use crate::brief::brief_us;
 
 /// A page of baselines.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -5,17 +5,17 @@ use std::time::SystemTime;
 use serde::{Deserialize, Serialize};
 
 use super::{Queries, Selection, Source, empty_if_too_old};
-use crate::display::documents::{ExplainedDocument, StatusDocument, details_of, rate_limits_of, verdict_of};
-use crate::display::explain::{RateLimiting, usual_latency};
-use crate::display::summary::{Summary, drill_of};
-use crate::display::{legacy, rejections};
 use crate::error::AskError;
-use crate::views::{
+use crate::operators::display::documents::{ExplainedDocument, StatusDocument, details_of, rate_limits_of, verdict_of};
+use crate::operators::display::explain::{RateLimiting, usual_latency};
+use crate::operators::display::rejections;
+use crate::operators::display::summary::{Summary, drill_of};
+use crate::operators::views::{
     CalledInstances, HostVerdict, LatencyBaseline, RateLimitUse, Rejections, SecondAttempts, ServiceView, WorkerUse,
 };
 use crate::wire::{
     DetailsPage, DrillReport, DrillState, Incident, Mesh, PeerDigest, Reason, RecordedEvent, Rejection,
-    ServiceBaseline, ServiceLatency, ServiceStatus, State, StatusPage, Verdict, WithPeers,
+    ServiceBaseline, ServiceLatency, ServiceStatus, StatusPage, Verdict, WithPeers,
 };
 
 /// The status of some services. Each list of services is in order of name.
@@ -138,15 +138,6 @@ impl<S: Source> Queries<S> {
             instances: CalledInstances::default(),
         })
     }
-
-    /// Sends no request while all breakers are closed.
-    async fn ongoing_incidents(&self, page: &StatusPage, which: Selection<'_>) -> Result<Vec<Incident>, AskError> {
-        if page.services.iter().all(|service| service.state == State::Closed) {
-            return Ok(Vec::new());
-        }
-        let reports = empty_if_too_old(self.incidents(which.service().as_deref(), false).await)?.incidents;
-        Ok(reports.into_iter().map(|report| report.incident).filter(|incident| incident.lasted_ms.is_none()).collect())
-    }
 }
 
 impl FullStatus {
@@ -158,7 +149,7 @@ impl FullStatus {
         let incident = self.incidents.iter().find(|incident| incident.service == status.service);
         let health = match &self.verdicts {
             Some(verdicts) => verdict_of(verdicts, &status.service).cloned(),
-            None => legacy::judge(&summary, incident.map(|incident| incident.ago_ms)),
+            None => summary.legacy_verdict(incident.map(|incident| incident.ago_ms)),
         };
         Summary { health, ..summary }
     }

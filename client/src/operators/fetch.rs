@@ -7,10 +7,10 @@ use serde::de::DeserializeOwned;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::timeout;
 
-use super::transport::{AgentStream, Connector};
-use crate::commands::UNKNOWN_REQUEST;
+use crate::connection::transport::{AgentStream, Connector};
 use crate::error::AskError;
-use crate::views::{VIEW_REQUEST_MAX, VIEWS_VERSION};
+use crate::operators::commands::UNKNOWN_REQUEST;
+use crate::operators::views::{VIEW_REQUEST_MAX, VIEWS_VERSION};
 use crate::wire::{Failure, FailureCode, VersionRange};
 
 /// Returns the answer, or `None` if the agent's release does not know the request.

@@ -4,7 +4,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use crate::text::{brief, percent, plural};
+use crate::operators::text::{brief, percent, plural};
 
 /// An outlier: an instance whose weight has fallen under a half, not by chance, and has not fully returned, or which has
 /// not answered since its failures. Shares are in parts per million.

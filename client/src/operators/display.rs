@@ -5,6 +5,5 @@ pub mod documents;
 pub mod duration;
 pub mod explain;
 mod incidents;
-pub(crate) mod legacy;
 pub mod rejections;
 pub mod summary;

@@ -9,7 +9,7 @@ use serde::Serialize;
 
 use super::summary::drill_of;
 use crate::namespace::namespace_of;
-use crate::views::{
+use crate::operators::views::{
     CalledInstances, HostVerdict, LatencyBaseline, RateLimitUse, Rejections, SecondAttempts, ServiceSummary, WorkerUse,
 };
 use crate::wire::{

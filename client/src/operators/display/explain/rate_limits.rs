@@ -3,7 +3,7 @@
 //! At its limit, a service's next call is allowed at one moment and rejected at the next. So these sentences follow the
 //! record of rejections, and not the answer that a call would get now.
 
-use crate::views::{RateLimitUse, Rejections};
+use crate::operators::views::{RateLimitUse, Rejections};
 
 /// The limits that apply to one service.
 #[derive(Default)]

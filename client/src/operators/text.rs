@@ -3,11 +3,12 @@
 //! Names, reasons and kinds of failures come from other processes and other hosts. An escape sequence in them would drive the
 //! terminal of whoever looks, a direction mark would turn the line around, and an invisible character makes one name look like
 //! another. Everything that a program of ours prints goes through [`visible`], documents through [`visible_json`].
-//!
-//! Which characters are invisible is Unicode's property `Default_Ignorable_Code_Point`, and the line separators.
 
 use std::borrow::Cow;
 use std::time::{Duration, SystemTime};
+
+pub use crate::brief::{brief, brief_us};
+use crate::name::is_hidden;
 
 /// Replaces each invisible or control character with `?`.
 ///
@@ -51,38 +52,6 @@ pub fn visible_json(document: &str) -> Cow<'_, str> {
     Cow::Owned(shown)
 }
 
-/// A duration in at most seven columns: `250ms`, `1.5s`, `99s`, `1m 59s`, `1h 59m`, `4d 3h`. With two units, the smaller
-/// one is rounded to the nearest.
-#[must_use]
-pub fn brief(ms: u64) -> String {
-    let rounded = |unit_ms: u64| ms.saturating_add(unit_ms / 2) / unit_ms;
-    let pair = |small: u64, per_large: u64, [large_unit, small_unit]: [char; 2]| match small % per_large {
-        0 => format!("{}{large_unit}", small / per_large),
-        rest => format!("{}{large_unit} {rest}{small_unit}", small / per_large),
-    };
-    let seconds = ms / 1_000;
-    match seconds {
-        0 => format!("{ms}ms"),
-        1..60 if ms % 1_000 >= 100 => format!("{seconds}.{}s", ms % 1_000 / 100),
-        1..100 => format!("{seconds}s"),
-        100..3_600 => pair(rounded(1_000), 60, ['m', 's']),
-        3_600..172_800 => pair(rounded(60_000), 60, ['h', 'm']),
-        172_800..8_640_000 => pair(rounded(3_600_000), 24, ['d', 'h']),
-        8_640_000..86_400_000 => format!("{}d", seconds / 86_400),
-        _ => ">999d".to_owned(),
-    }
-}
-
-/// Like [`brief`], for microseconds.
-#[must_use]
-pub fn brief_us(us: u64) -> String {
-    match us {
-        0..1_000 => format!("{us}us"),
-        1_000..10_000 if us % 1_000 >= 100 => format!("{}.{}ms", us / 1_000, us % 1_000 / 100),
-        _ => brief(us / 1_000),
-    }
-}
-
 /// A share in at most five columns, rounded down so that only the whole is `100%`; `-` where it is undefined.
 #[must_use]
 pub fn percent(ppm: Option<u32>) -> String {
@@ -106,14 +75,6 @@ pub fn plural(count: u64, noun: &str) -> String {
 pub fn time_ago(now: SystemTime, ago_ms: u64) -> String {
     let at = now.checked_sub(Duration::from_millis(ago_ms)).unwrap_or(SystemTime::UNIX_EPOCH);
     humantime::format_rfc3339_seconds(at.max(SystemTime::UNIX_EPOCH)).to_string()
-}
-
-pub(crate) fn is_hidden(c: char) -> bool {
-    c.is_control()
-        || matches!(c, '\u{ad}' | '\u{34f}' | '\u{61c}' | '\u{115f}' | '\u{1160}' | '\u{17b4}' | '\u{17b5}'
-            | '\u{180b}'..='\u{180f}' | '\u{200b}'..='\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2060}'..='\u{206f}'
-            | '\u{3164}' | '\u{fe00}'..='\u{fe0f}' | '\u{feff}' | '\u{ffa0}' | '\u{fff0}'..='\u{fffb}'
-            | '\u{1bca0}'..='\u{1bca3}' | '\u{1d173}'..='\u{1d17a}' | '\u{e0000}'..='\u{e0fff}')
 }
 
 /// The scripts from Arabic to Myanmar and from Khmer to Vedic, and those of the same families further on.

@@ -9,11 +9,10 @@ mod rate_limits;
 use self::outlook::{Outlook, is_saturated};
 pub(crate) use self::rate_limits::RateLimiting;
 use super::accounts::user;
-use super::legacy;
 use super::summary::{Summary, drill_notice, kind};
 use crate::namespace::plain_of;
-use crate::text::{brief, brief_us, percent, plural};
-use crate::views::{LatencyBaseline, ServiceSummary, ServiceView, Verdict};
+use crate::operators::text::{brief, brief_us, percent, plural};
+use crate::operators::views::{LatencyBaseline, ServiceSummary, ServiceView, Verdict};
 use crate::wire::{
     Event, OpeningStep, Reason, RecordedEvent, Recovery, Rejection, ServiceDetails, ServiceStatus, ShareChange, State,
 };
@@ -27,7 +26,7 @@ pub fn explain(
     events: &[RecordedEvent],
 ) -> Vec<String> {
     let summary = Summary { status: service, details, health: None, drill: None, passwd: "" };
-    let health = legacy::judge(&summary, None).filter(|health| health.verdict != Verdict::Overridden);
+    let health = summary.legacy_verdict(None).filter(|health| health.verdict != Verdict::Overridden);
     Summary { health, ..summary }.explain(refusal, events, None)
 }
 

@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::{Coverage, PoolSummary, RateLimitUse, ReducedInstance, some_of};
-use crate::text::{brief, plural};
+use crate::operators::text::{brief, plural};
 use crate::wire::{HostProxy, Presence, Quantiles, State};
 
 /// The services of all hosts.

@@ -15,7 +15,7 @@ mod workers;
 
 use serde::{Deserialize, Serialize};
 
-use crate::text::plural;
+use crate::operators::text::plural;
 
 pub use calls::{CallsView, HostCalls};
 pub use history::{

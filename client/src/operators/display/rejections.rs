@@ -2,8 +2,8 @@
 
 use std::time::{Duration, SystemTime};
 
-use crate::text::plural;
-use crate::views::{GoverningSetting, HostLane, RejectionCause, RejectionPeriod, Rejections, some_of};
+use crate::operators::text::plural;
+use crate::operators::views::{GoverningSetting, HostLane, RejectionCause, RejectionPeriod, Rejections, some_of};
 
 /// The present cause of rejections on this host, or else its latest period; then the other hosts that reject calls.
 pub(crate) fn latest(service: &str, own: &Rejections, peers: &[&HostLane]) -> Vec<String> {

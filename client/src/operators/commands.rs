@@ -19,32 +19,32 @@ pub enum Command {
     },
     /// Answered by the written settings that decide about calls on any host, as a configuration without secrets.
     Policies,
-    /// Answered by a list of [`WorkerUse`](crate::views::WorkerUse): the fullest pools of this host.
+    /// Answered by a list of [`WorkerUse`](crate::operators::views::WorkerUse): the fullest pools of this host.
     Workers {
         /// Only of this service and its endpoints.
         service: Option<String>,
     },
-    /// Answered by a list of [`RateLimitUse`](crate::views::RateLimitUse), in order of name.
+    /// Answered by a list of [`RateLimitUse`](crate::operators::views::RateLimitUse), in order of name.
     RateLimits {
         /// Only of this service and its ancestors.
         service: Option<String>,
     },
-    /// Answered by this host's [`Explanation`](crate::queries::Explanation).
+    /// Answered by this host's [`Explanation`](crate::operators::queries::Explanation).
     Explain {
         /// The service's name.
         service: String,
     },
-    /// Answered by this host's [`Rejections`](crate::views::Rejections).
+    /// Answered by this host's [`Rejections`](crate::operators::views::Rejections).
     Rejections {
         /// The service's name.
         service: String,
     },
-    /// Answered by this host's [`CalledInstances`](crate::views::CalledInstances).
+    /// Answered by this host's [`CalledInstances`](crate::operators::views::CalledInstances).
     Instances {
         /// The service's name.
         service: String,
     },
-    /// Answered by this host's [`LatencyBaseline`](crate::views::LatencyBaseline), or `null` if it has none.
+    /// Answered by this host's [`LatencyBaseline`](crate::operators::views::LatencyBaseline), or `null` if it has none.
     Baseline {
         /// The service's name.
         service: String,

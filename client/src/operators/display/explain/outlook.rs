@@ -1,7 +1,7 @@
 //! Says how long a service's trouble affects its calls, and what an operator can do.
 
-use crate::display::summary::Summary;
-use crate::views::{ReducedInstance, Verdict};
+use crate::operators::display::summary::Summary;
+use crate::operators::views::{ReducedInstance, Verdict};
 use crate::wire::{Rejection, State};
 
 pub(super) struct Outlook {

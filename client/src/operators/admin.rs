@@ -7,9 +7,9 @@ use std::time::Duration;
 
 use crate::client::Client;
 use crate::connection::watch::Watch;
-use crate::display::documents::Applied;
 use crate::error::AskError;
-use crate::queries::{Queries, Selection, Source};
+use crate::operators::display::documents::Applied;
+use crate::operators::queries::{Queries, Selection, Source};
 use crate::wire::{
     Action, BatchEntry, CallReport, DetailsPage, DrillReport, EventsPage, FallbackUse, Faults, HistoryPage, Hold,
     IncidentsPage, KeyChange, KeysPage, Member, Mesh, PeerDigest, Permit, Pick, Receipt, Rejection, Reloaded, Request,
@@ -55,9 +55,25 @@ impl Client {
     #[doc(hidden)]
     pub async fn view<T: serde::de::DeserializeOwned>(
         &self,
-        request: &crate::views::ViewRequest,
+        request: &crate::operators::views::ViewRequest,
     ) -> Result<Option<T>, AskError> {
-        crate::connection::view::fetch(self.connector(), request, self.deadline()).await
+        super::fetch::fetch(self.connector(), request, self.deadline()).await
+    }
+
+    /// Returns the history with one request, unless the agent is too old for that.
+    ///
+    /// # Errors
+    /// [`AskError`] if there is no answer.
+    #[cfg(feature = "_internal")]
+    #[doc(hidden)]
+    pub async fn history_view(
+        &self,
+        query: &super::views::HistoryQuery,
+    ) -> Result<super::views::HistoryView, AskError> {
+        match self.view(&super::views::ViewRequest::FullHistory(query.clone())).await? {
+            Some(view) => Ok(view),
+            None => self.legacy_history(query.clone()).await,
+        }
     }
 
     /// Sends a command; `None` if the agent's release does not know it.
@@ -68,9 +84,9 @@ impl Client {
     #[doc(hidden)]
     pub async fn command<T: serde::de::DeserializeOwned>(
         &self,
-        command: &crate::commands::Command,
+        command: &crate::operators::commands::Command,
     ) -> Result<Option<T>, AskError> {
-        crate::connection::view::fetch(self.connector(), command, self.deadline()).await
+        super::fetch::fetch(self.connector(), command, self.deadline()).await
     }
 
     /// Returns whether a call would be allowed, without changing any state.
@@ -378,39 +394,51 @@ impl Source for &Client {
     }
 
     #[cfg(feature = "_internal")]
-    async fn snapshot(&self, service: &str) -> Result<Option<crate::queries::Explanation>, AskError> {
-        self.command(&crate::commands::Command::Explain { service: service.to_owned() }).await
+    async fn snapshot(&self, service: &str) -> Result<Option<crate::operators::queries::Explanation>, AskError> {
+        self.command(&crate::operators::commands::Command::Explain { service: service.to_owned() }).await
     }
 
     #[cfg(feature = "_internal")]
-    async fn workers(&self, service: Option<String>) -> Result<Vec<crate::views::WorkerUse>, AskError> {
-        Ok(self.command(&crate::commands::Command::Workers { service }).await?.unwrap_or_default())
+    async fn workers(&self, service: Option<String>) -> Result<Vec<crate::operators::views::WorkerUse>, AskError> {
+        Ok(self.command(&crate::operators::commands::Command::Workers { service }).await?.unwrap_or_default())
     }
 
     #[cfg(feature = "_internal")]
-    async fn rate_limits(&self, service: Option<String>) -> Result<Vec<crate::views::RateLimitUse>, AskError> {
-        Ok(self.command(&crate::commands::Command::RateLimits { service }).await?.unwrap_or_default())
+    async fn rate_limits(
+        &self,
+        service: Option<String>,
+    ) -> Result<Vec<crate::operators::views::RateLimitUse>, AskError> {
+        Ok(self.command(&crate::operators::commands::Command::RateLimits { service }).await?.unwrap_or_default())
     }
 
     #[cfg(feature = "_internal")]
-    async fn instances(&self, service: &str) -> Result<crate::views::CalledInstances, AskError> {
-        let command = crate::commands::Command::Instances { service: service.to_owned() };
+    async fn instances(&self, service: &str) -> Result<crate::operators::views::CalledInstances, AskError> {
+        let command = crate::operators::commands::Command::Instances { service: service.to_owned() };
         Ok(self.command(&command).await?.unwrap_or_default())
     }
 
     #[cfg(feature = "_internal")]
-    async fn rejections(&self, service: &str) -> Result<Option<crate::views::Rejections>, AskError> {
-        self.command(&crate::commands::Command::Rejections { service: service.to_owned() }).await
+    async fn rejections(&self, service: &str) -> Result<Option<crate::operators::views::Rejections>, AskError> {
+        self.command(&crate::operators::commands::Command::Rejections { service: service.to_owned() }).await
     }
 
     #[cfg(feature = "_internal")]
-    async fn latency_baseline(&self, service: &str) -> Result<Option<crate::views::LatencyBaseline>, AskError> {
-        Ok(self.command(&crate::commands::Command::Baseline { service: service.to_owned() }).await?.flatten())
+    async fn latency_baseline(
+        &self,
+        service: &str,
+    ) -> Result<Option<crate::operators::views::LatencyBaseline>, AskError> {
+        Ok(self
+            .command(&crate::operators::commands::Command::Baseline { service: service.to_owned() })
+            .await?
+            .flatten())
     }
 
     #[cfg(feature = "_internal")]
-    async fn verdicts(&self, service: Option<&str>) -> Result<Option<Vec<crate::views::HostVerdict>>, AskError> {
-        self.view(&crate::views::ViewRequest::Verdicts { service: service.map(str::to_owned) }).await
+    async fn verdicts(
+        &self,
+        service: Option<&str>,
+    ) -> Result<Option<Vec<crate::operators::views::HostVerdict>>, AskError> {
+        self.view(&crate::operators::views::ViewRequest::Verdicts { service: service.map(str::to_owned) }).await
     }
 }
 

@@ -8,7 +8,7 @@ mod status;
 use std::time::Duration;
 
 use crate::error::AskError;
-use crate::views::{CalledInstances, HostVerdict, LatencyBaseline, RateLimitUse, Rejections, WorkerUse};
+use crate::operators::views::{CalledInstances, HostVerdict, LatencyBaseline, RateLimitUse, Rejections, WorkerUse};
 use crate::wire::{
     DetailsPage, DrillReport, EventsPage, IncidentsPage, Member, Mesh, PeerDigest, Reason, Request, Response,
     ServiceBaseline, ServiceLatency, StatusPage, Verdict, WithPeers,
@@ -91,7 +91,7 @@ impl<'a> Selection<'a> {
         service.map_or(Self::Range { after: None, through: None }, Self::One)
     }
 
-    fn service(self) -> Option<String> {
+    pub(super) fn service(self) -> Option<String> {
         match self {
             Self::One(service) => Some(service.to_owned()),
             Self::Range { .. } => None,

@@ -5,8 +5,8 @@ use std::time::SystemTime;
 use serde::Serialize;
 
 use crate::namespace::namespace_of;
-use crate::text::time_ago;
-use crate::views::{Avoided, HistoryView, IncidentSummary, ShadowCalls};
+use crate::operators::text::time_ago;
+use crate::operators::views::{Avoided, HistoryView, IncidentSummary, ShadowCalls};
 use crate::wire::{Cost, Incident, Stretch};
 
 /// The latest incidents, newest first.

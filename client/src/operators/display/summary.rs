@@ -1,8 +1,8 @@
 //! Words a service's status and this host's verdict for `status` and `explain`. The agent decides the verdict. Pure.
 
 use super::accounts::user;
-use crate::text::{brief, percent, plural};
-use crate::views::{HostVerdict, ReducedInstance, Verdict};
+use crate::operators::text::{brief, percent, plural};
+use crate::operators::views::{HostVerdict, ReducedInstance, Verdict};
 use crate::wire::{
     DrillReport, DrillState, Evidence, Faults, KindCount, Known, OpeningStatus, PeerDigest, Phase, Recovery,
     ServiceDetails, ServiceStatus, State,
@@ -160,7 +160,7 @@ impl<'a> Summary<'a> {
     }
 
     /// Whether calls are limited without a trip.
-    pub(super) fn is_limited(&self) -> bool {
+    pub(crate) fn is_limited(&self) -> bool {
         self.is_overdue() || self.reason_code() == Some("overloaded")
     }
 
@@ -174,13 +174,13 @@ impl<'a> Summary<'a> {
     }
 
     /// The age of the last failure, if it came during the probes and none has succeeded since.
-    pub(super) fn still_failing(&self) -> Option<u64> {
+    pub(crate) fn still_failing(&self) -> Option<u64> {
         let last_ms = self.last_failure()?.last_ms;
         let is_probing = matches!(self.status.recovery, Some(Recovery::Probing { good: 0, .. }));
         (is_probing && last_ms < self.status.since_ms.min(RECENT_MS)).then_some(last_ms)
     }
 
-    pub(super) fn last_failure(&self) -> Option<&'a KindCount> {
+    pub(crate) fn last_failure(&self) -> Option<&'a KindCount> {
         self.details?.failures.iter().filter(|kind| kind.counts).min_by_key(|kind| kind.last_ms)
     }
 
@@ -230,4 +230,4 @@ pub fn kind(kind: &str) -> String {
 }
 
 /// How old a failure may be and still describe the present: the longest span of the cluster's judgement.
-pub(super) const RECENT_MS: u64 = 65_536;
+pub(crate) const RECENT_MS: u64 = 65_536;

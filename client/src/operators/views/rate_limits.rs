@@ -4,7 +4,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use crate::text::plural;
+use crate::operators::text::plural;
 
 /// A `rate_limit`, and the calls of its last period.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
