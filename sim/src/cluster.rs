@@ -1,4 +1,4 @@
-//! The hosts and services of a run on one fabric, everything drawn from one seed.
+//! Builds the hosts and services of a run on one fabric. All randomness is derived from one seed.
 //!
 //! Each host has one generator per purpose, derived from the seed in host order, so that an extra draw in one place
 //! changes nothing elsewhere.

@@ -1,4 +1,4 @@
-//! Many runs with one question: sweeps over seeds, comparisons of modes and detectors, and mutants.
+//! Experiments that need many runs: sweeps over seeds, comparisons of modes and detectors, and mutation tests.
 
 pub mod advice;
 pub mod batch;

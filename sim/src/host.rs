@@ -477,8 +477,8 @@ impl Host {
     fn connector(self: &Arc<Self>, user: u32) -> Connector {
         let host = Arc::downgrade(self);
         Connector::new(move || {
-            let cluster_trip = host.upgrade().map(|host| host.dial(user));
-            async move { cluster_trip.unwrap_or_else(|| Err(io::ErrorKind::NotFound.into())) }
+            let dialed = host.upgrade().map(|host| host.dial(user));
+            async move { dialed.unwrap_or_else(|| Err(io::ErrorKind::NotFound.into())) }
         })
     }
 

@@ -1,7 +1,7 @@
-//! Applications and their agent, joined in memory: the agent's [`Listener`], and a [`Dialer`] for its clients.
+//! Connects applications to their agent in memory: the agent's [`Listener`], and a [`Dialer`] for its clients.
 //!
-//! turmoil knows no Unix sockets, and applications share a host with their agent, so their bytes cross no network. What
-//! flows is the real protocol; only who is at the other end is said by the simulation instead of the kernel.
+//! turmoil has no Unix sockets, and applications share a host with their agent, so their bytes cross no network. The
+//! connections carry the real protocol. Only the client's identity comes from the simulation instead of the kernel.
 
 use std::future::pending;
 use std::io;

@@ -168,7 +168,7 @@ pub struct TripOutcome {
     pub service: String,
     /// What opened them.
     pub by: OpenedBy,
-    /// How often, on all hosts together; probes that fail prolong an opening and do not count.
+    /// How often, on all hosts together; a failed probe prolongs a trip and does not count.
     pub times: u64,
     /// On how many hosts.
     pub hosts: usize,

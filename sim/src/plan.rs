@@ -51,7 +51,7 @@ pub struct Scenario {
     pub expect: BTreeMap<String, f64>,
     /// Which protections the agents have; all, unless a scenario is to show what happens without one.
     pub switches: RuleSwitches,
-    /// Guards that the scenario switches and agents do not have any more.
+    /// The rules that the scenario switches, but that agents no longer have.
     pub retired_rules: Vec<&'static str>,
     /// Whether each host has a disk, from which its agent restores its state after a restart.
     pub saved_state: bool,

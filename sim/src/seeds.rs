@@ -1,4 +1,4 @@
-//! Which seeds: `1..300`, both ends included, or `300` for the same.
+//! Parses a range of seeds: `1..300`, with both ends included, or `300` for the same range.
 
 use std::fmt;
 use std::str::FromStr;

@@ -10,7 +10,7 @@
 //! 612000   h3    transition  SERVICE FROM TO REASON  an agent said so to a watching client
 //! 620000   h4    share       SERVICE PPM WHY         so many calls of a million go now, for a service that comes back
 //! 614000   h4    exceeded    SERVICE REASON          a breaker that only measures would have tripped
-//! 615000   h4    cluster     SERVICE STEP NUMBER WHY something happened in the opening of that number
+//! 615000   h4    cluster     SERVICE STEP NUMBER WHY something happened in the cluster trip of that number
 //! 900000   h4    host        CONDITION               the host is deaf, hears, is sick or well again
 //! 950000   h4    lives       TURN                    the host started, crashed, was paused or resumed
 //! 960000   -     fault       INDEX TURN              a fault of the scenario begins or ends; they count from 0
@@ -57,7 +57,7 @@ pub enum Event<'a> {
     },
     /// A breaker that only measures would have tripped.
     Exceeded { service: &'a str, reason: &'a str },
-    /// Something happened to an opening, or in it.
+    /// A host took a step in a cluster trip, such as entering, probing or leaving.
     Cluster {
         service: &'a str,
         step: &'a str,

@@ -5,7 +5,8 @@
 //! (`invariants`) checks each decision against these as it is made, and the metrics are computed at the end. `service`
 //! and `callers` are the two ends of a call. They talk only over the simulated network, so network faults affect them.
 //!
-//! One lock around everything, on one thread: it is never waited for, and never held across an await.
+//! One lock protects the whole world. There is only one thread, so the lock is never contended, and it is never held
+//! across an await.
 //!
 //! **Invariant:** nothing flows from here to an agent but answers to calls; agents cannot know what the judge knows.
 

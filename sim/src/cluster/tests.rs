@@ -1,4 +1,4 @@
-//! What agents are configured with, and who is given whom.
+//! Tests the configuration and the gossip seeds that each agent gets.
 
 use super::*;
 use crate::plan::{FabricKind, Link, Zone};

@@ -1,5 +1,6 @@
-//! Whole runs of small clusters, on both fabrics: agents live, die and are asked, faults strike, the cost of gossip is
-//! told. Two runs in one process may differ (tokio counts its runtimes), so nothing here compares traces.
+//! Tests whole runs of small clusters on both fabrics: agents start, crash and are queried, faults take effect, and the
+//! cost of gossip is reported. Two runs in one process may differ (tokio counts its runtimes), so nothing here compares
+//! traces.
 
 use breaker_agent::config::Config;
 

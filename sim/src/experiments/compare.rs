@@ -1,4 +1,4 @@
-//! The same seeds in each mode, side by side.
+//! Runs the same seeds in each mode, and shows the results side by side.
 //!
 //! Every seed runs in gossip mode; the other modes may get only the first seeds. The account has the medians over the
 //! seeds, and `metrics` lists the 95th percentiles too. The oracle, which knows the capacity, is the reference for

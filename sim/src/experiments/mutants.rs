@@ -1,11 +1,12 @@
-//! Each guard off in turn: does the simulator catch the damage?
+//! Mutation tests: switches off each internal rule of the agent in turn, and checks that the simulator catches the
+//! damage. Scenarios and the output call these rules `guards`.
 //!
-//! A guard that can be switched off unnoticed is useless or untested. Tests of the core cover some. Each other one has
-//! a list of scenarios that should expose it.
+//! A rule that can be switched off unnoticed is useless or untested. Tests of the core cover some. Each other one has a
+//! list of scenarios that should expose it.
 //!
 //! Seeds are tried in order, each with every scenario, until a run breaks an invariant or bound that holds with the
-//! guard on. A run that also fails with the guard on proves nothing. A mutant with only such runs is unclear, which
-//! also counts as a failure.
+//! rule on. A run that also fails with the rule on proves nothing. A mutant with only such runs is unclear, which also
+//! counts as a failure.
 
 use std::fmt;
 use std::num::NonZeroUsize;
@@ -37,18 +38,18 @@ pub struct MutantResults {
 
 #[derive(Debug)]
 enum MutantResult {
-    /// A run fails with the guard off and passes with it on.
+    /// A run fails with the rule off and passes with it on.
     Caught { request: Request, by: String },
     /// No seed showed it.
     Survived,
-    /// A run failed with the guard on as well, or died.
+    /// A run failed with the rule on as well, or died.
     Unclear { request: Request, why: String },
 }
 
-/// A scenario that should show what a guard is for, with values that make it likely.
+/// A scenario that should show what a rule is for, with values that make it likely.
 type Bait = (&'static str, &'static [(&'static str, &'static str)]);
 
-/// The scenarios that expose each guard. The swarm comes last: it targets no guard, and finds unforeseen cases.
+/// The scenarios that expose each rule. The swarm comes last: it targets no rule, and finds unforeseen cases.
 const BAITS: [(&str, &[Bait]); 15] = [
     ("quorum", &[("sick-host", &[]), ("liars", &[]), SWARM]),
     ("margin", &[("errors", A_QUARTER_FAILS), SWARM]),
@@ -69,7 +70,7 @@ const BAITS: [(&str, &[Bait]); 15] = [
 
 const SWARM: Bait = ("swarm", &[]);
 
-/// Quick errors would otherwise be tolerated before the guard matters.
+/// Quick errors would otherwise be tolerated before the rule matters.
 const NO_TOLERANCE: (&str, &str) = ("agent.defaults.circuit_breaker.degraded_mode", "off");
 
 /// The limit on overdue calls would stop the hang too, a little later.
@@ -114,18 +115,18 @@ impl Mutants {
     pub fn run(self, runner: &Runner<'_>, progress: &mut dyn FnMut(Progress)) -> MutantResults {
         let mut hunted = MutantResults::default();
         let mut at = Progress { of: BAITS.len(), ..Progress::default() };
-        for (guard, baits) in BAITS {
+        for (rule, baits) in BAITS {
             progress(at);
-            let fate = self.hunt(guard, baits, runner);
+            let fate = self.hunt(rule, baits, runner);
             at.done += 1;
             at.failed += usize::from(!matches!(fate, MutantResult::Caught { .. }));
-            hunted.fates.push((guard, fate));
+            hunted.fates.push((rule, fate));
         }
         progress(at);
         hunted
     }
 
-    fn hunt(&self, guard: &str, baits: &[Bait], runner: &Runner<'_>) -> MutantResult {
+    fn hunt(&self, rule: &str, baits: &[Bait], runner: &Runner<'_>) -> MutantResult {
         let work: Vec<_> = self.seeds.iter().flat_map(|seed| baits.iter().map(move |bait| with(bait, seed))).collect();
         let mut unclear = Vec::new();
         // Run in waves of `jobs` and evaluate each in order, so that the table does not depend on machine speed.
@@ -135,7 +136,7 @@ impl Mutants {
             in_parallel(
                 self.jobs,
                 numbered,
-                |(_, bait)| judge(guard, bait, runner),
+                |(_, bait)| judge(rule, bait, runner),
                 |(index, _), fate| {
                     found.extend(fate.map(|fate| (index, fate)));
                     ControlFlow::Continue(())
@@ -164,9 +165,9 @@ fn with((scenario, sets): &Bait, seed: u64) -> Request {
 }
 
 /// Returns what a run shows about a mutant; `None` if the run passes.
-fn judge(guard: &str, bait: &Request, runner: &Runner<'_>) -> Option<MutantResult> {
+fn judge(rule: &str, bait: &Request, runner: &Runner<'_>) -> Option<MutantResult> {
     let mut mutant = bait.clone();
-    mutant.sets.push(Set { path: format!("guards.{guard}"), value: "off".to_owned() });
+    mutant.sets.push(Set { path: format!("guards.{rule}"), value: "off".to_owned() });
     let unclear = |request: &Request, why: String| Some(MutantResult::Unclear { request: request.clone(), why });
     let by = match runner(&mutant) {
         Err(died) => return unclear(&mutant, died),
@@ -174,7 +175,7 @@ fn judge(guard: &str, bait: &Request, runner: &Runner<'_>) -> Option<MutantResul
     };
     match runner(bait) {
         Err(died) => unclear(bait, died),
-        // A failure that also occurs with the guard on is not the mutant's.
+        // A failure that also occurs with the rule on is not the mutant's.
         Ok(outcome) => match damage(&outcome).next() {
             Some(also) => unclear(bait, format!("also fails with the guard on: {also}")),
             None => Some(MutantResult::Caught { request: mutant, by }),
@@ -182,8 +183,8 @@ fn judge(guard: &str, bait: &Request, runner: &Runner<'_>) -> Option<MutantResul
     }
 }
 
-/// Lists the damage that users would notice: healthy services refused, failed calls, late recovery and unmet bounds.
-/// Invariants that merely restate a guard are left out, since they do not show that it is needed.
+/// Lists the damage that users would notice: rejected calls to healthy services, failed calls, late recovery and unmet
+/// bounds. Invariants that merely restate a rule are left out, since they do not show that it is needed.
 fn damage(outcome: &Outcome) -> impl Iterator<Item = String> {
     let bound = |text: &String| text.split_whitespace().next().unwrap_or_default().to_owned();
     let felt = outcome.broken().filter(|invariant| FELT.contains(&invariant.name.as_str()));
@@ -200,7 +201,7 @@ impl MutantResults {
 impl fmt::Display for MutantResults {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut table = Table::new(&["guard", "scenario", "seed", "caught by"]);
-        for (guard, fate) in &self.fates {
+        for (rule, fate) in &self.fates {
             let (request, by) = match fate {
                 MutantResult::Caught { request, by } => (Some(request), by.as_str()),
                 MutantResult::Survived => (None, "SURVIVED"),
@@ -208,15 +209,15 @@ impl fmt::Display for MutantResults {
             };
             let scenario = request.map_or_else(|| "-".to_owned(), |request| request.scenario.to_string());
             let seed = request.map_or_else(|| "-".to_owned(), |request| request.seed.to_string());
-            table.row(vec![(*guard).to_owned(), scenario, seed, by.to_owned()]);
+            table.row(vec![(*rule).to_owned(), scenario, seed, by.to_owned()]);
         }
         write!(f, "{table}")?;
-        for (guard, fate) in &self.fates {
+        for (rule, fate) in &self.fates {
             match fate {
                 MutantResult::Survived => {}
-                MutantResult::Caught { request, .. } => writeln!(f, "\n{guard}: {request}")?,
+                MutantResult::Caught { request, .. } => writeln!(f, "\n{rule}: {request}")?,
                 MutantResult::Unclear { request, why } => {
-                    writeln!(f, "\n{guard}: {request}\n{}", wrapped(why, Indent::BELOW))?;
+                    writeln!(f, "\n{rule}: {request}\n{}", wrapped(why, Indent::BELOW))?;
                 }
             }
         }
@@ -227,7 +228,7 @@ impl fmt::Display for MutantResults {
 /// Invariants about what becomes of calls.
 const FELT: [&str; 4] = ["S2", "L1", "L2", "L12"];
 
-/// Give up after this many runs that fail even with the guard on: something else needs fixing first.
+/// Give up after this many runs that fail even with the rule on: something else needs fixing first.
 const UNCLEAR_MAX: usize = 10;
 
 #[cfg(test)]

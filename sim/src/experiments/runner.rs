@@ -3,8 +3,8 @@
 //! Each run needs its own process, because tokio's global counters make two runs in one process differ. The program
 //! starts itself with the command that a user would type, and reads the JSON output.
 //!
-//! Threads only wait for processes; results come to the caller one by one, in the order in which runs end, and the
-//! caller can stop: what has begun is then waited for, nothing new begins.
+//! Threads only wait for processes. The caller gets the results one by one, in the order in which runs end. If it
+//! stops, the runs that have begun are waited for, and no new ones begin.
 
 use std::num::NonZeroUsize;
 use std::ops::ControlFlow;

@@ -1,7 +1,7 @@
-//! Many seeds of one scenario, or of all: does any run fail?
+//! Runs many seeds of one scenario, or of all, and reports the runs that fail.
 //!
-//! Every hundredth run, the first one among them, is done twice, and both must come out the same: a result that does not
-//! repeat proves nothing. A run that a file remembers is not done again.
+//! Every hundredth run, including the first, is done twice, and both results must be equal, because a result that does
+//! not repeat proves nothing. A run that the journal already has is not done again.
 //!
 //! The runner is an argument. In the program it starts processes, in tests it is a function.
 

@@ -1,4 +1,4 @@
-//! What the network does to a datagram: one model, whichever fabric carries it.
+//! Decides whether a datagram is lost, duplicated or delayed. Both fabrics use this one model.
 //!
 //! The model is a pure value. It knows the active faults, decides on one datagram at a time, and counts each fault's
 //! hits, because a fault with no effect tests nothing. Gossip datagrams can be lost, duplicated or delayed. Calls model

@@ -1,5 +1,5 @@
-//! Laws that hold on both fabrics, and what only the one in memory can do: machines run, fail, stop and start, and
-//! datagrams between them take their time.
+//! Tests how machines run, fail, stop and start, and how datagrams between them are delayed. Most tests cover both
+//! fabrics, and the others cover what only the in-memory fabric can do.
 
 use std::future::pending;
 use std::ops::RangeInclusive;

@@ -1,4 +1,4 @@
-//! The fabric of turmoil: hosts of its simulation, and datagrams that cross its network.
+//! The fabric that runs on the turmoil library: machines are turmoil's hosts, and datagrams cross its network.
 //!
 //! turmoil only adds link delays. Loss, duplication and extra delay are applied earlier, because turmoil's own faults
 //! break links instead of dropping datagrams. Everything that turmoil would guess or take from the real world is set

@@ -1,4 +1,4 @@
-//! What a fault becomes, in order of time, and what cannot be done.
+//! Tests how faults expand into timed acts, and which runs are refused as impossible.
 
 use super::*;
 use crate::plan::{Cuts, Link, Mode, Scenario, Zone};

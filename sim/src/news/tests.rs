@@ -60,9 +60,9 @@ fn other_states_hosts_and_services_are_other_news() {
     hears(&news, 1, 12, 0, FailureDigest::of(service("db"), StateKind::Closed));
     hears(&news, 1, 13, 0, FailureDigest::of(service("web"), StateKind::Open));
     assert_eq!(news.spread(1), None);
-    let mut standing = FailureDigest::of(service("db"), StateKind::HalfOpen);
-    standing.flags.tripped = true;
-    hears(&news, 1, 14, 0, standing);
+    let mut tripped = FailureDigest::of(service("db"), StateKind::HalfOpen);
+    tripped.flags.tripped = true;
+    hears(&news, 1, 14, 0, tripped);
     assert_eq!(news.spread(1).unwrap().known_ms.max, 4);
 }
 

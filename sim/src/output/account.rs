@@ -1,4 +1,4 @@
-//! Tells a run to a person, in 80 columns: what happened to the callers, the checks, the timeline and the figures.
+//! Formats a run's summary in 80 columns: what happened to the callers, the checks, the timeline and the figures.
 //!
 //! The same run always prints the same bytes. The page (`html`) shows the same rows.
 

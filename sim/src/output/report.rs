@@ -40,14 +40,14 @@ impl fmt::Display for Report<'_> {
 
 impl Report<'_> {
     fn trips(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let openings = &self.0.openings;
-        if !openings.is_empty() {
+        let trips = &self.0.openings;
+        if !trips.is_empty() {
             writeln!(f)?;
         }
-        for cluster_trip in openings.iter().take(TRIPS_SHOWN_MAX) {
-            writeln!(f, "{}", wrapped(&cluster_trip.to_string(), Indent::LINE))?;
+        for trip in trips.iter().take(TRIPS_SHOWN_MAX) {
+            writeln!(f, "{}", wrapped(&trip.to_string(), Indent::LINE))?;
         }
-        match openings.len().saturating_sub(TRIPS_SHOWN_MAX) {
+        match trips.len().saturating_sub(TRIPS_SHOWN_MAX) {
             0 => Ok(()),
             more => writeln!(f, "and {more} more"),
         }
@@ -117,7 +117,7 @@ fn in_ranges(names: &[&str]) -> String {
     texts.collect::<Vec<_>>().join(", ")
 }
 
-/// Most openings listed: two for each of some services.
+/// The most trips that are listed. A service has up to two entries.
 const TRIPS_SHOWN_MAX: usize = 12;
 
 /// Most faults listed: a mass outage has 200 alike.

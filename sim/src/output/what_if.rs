@@ -1,4 +1,4 @@
-//! Tells a what-if to a person. The page (`html`) uses the same sentences.
+//! Formats the result of a what-if as text. The page (`html`) uses the same sentences.
 
 use std::fmt;
 

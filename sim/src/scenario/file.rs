@@ -1,4 +1,4 @@
-//! Reading a scenario: YAML, turned into a plan that cannot be wrong.
+//! Reads a scenario from YAML into a validated plan.
 //!
 //! ```yaml
 //! name: cold-recovery
@@ -14,7 +14,7 @@
 //!   - {at: 30s, for: 20s..60s, service_down: payments, mode: refuse}   # drawn from the seed
 //! saved_state: on                  # agents restart from their disks
 //! expect: {overshoot: 1.4, false_opens: 0, recovered: 25s}
-//! guards: {alerts: off}            # what the agents do without; no agent's own configuration has this key
+//! guards: {alerts: off}            # switches internal rules off; no agent's own configuration has this key
 //! ```
 //!
 //! The file is parsed into the agent's `config::yaml::tree`, `--set` and `--hosts` modify it, and plain functions walk

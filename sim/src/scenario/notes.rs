@@ -9,7 +9,7 @@ use crate::world::kinds;
 /// Returns a sentence for each kind of such settings.
 pub fn notes(scenario: &Scenario) -> Vec<String> {
     let removed =
-        scenario.retired_rules.iter().map(|guard| format!("guards.{guard} has no effect: this guard has been removed"));
+        scenario.retired_rules.iter().map(|rule| format!("guards.{rule} has no effect: this guard has been removed"));
     let services: Vec<_> = scenario.services.keys().filter_map(|name| ServiceName::parse(name).ok()).collect();
     let unused = scenario.agent.unused_keys(&services);
     let unused = (!unused.is_empty()).then(|| {
@@ -29,9 +29,9 @@ pub fn notes(scenario: &Scenario) -> Vec<String> {
             kinds::ERRORS.join(", ")
         )
     });
-    let refused = names_where(&|service| !scenario.agent.admits(service))
+    let rejected = names_where(&|service| !scenario.agent.admits(service))
         .map(|names| format!("warning: all calls to {names} are rejected, because unknown_services is refuse"));
-    removed.chain(unused).chain(uncounted).chain(refused).collect()
+    removed.chain(unused).chain(uncounted).chain(rejected).collect()
 }
 
 fn counts_an_error(scenario: &Scenario, service: &ServiceName) -> bool {

@@ -1,7 +1,7 @@
-//! A run as the command line names it, and the command that names it again.
+//! A request is a run as the command line names it. It can be printed as the command that repeats the run.
 //!
-//! Whatever prints a command prints a request, and a request printed and read again is the same request: what fails in
-//! a sweep can be run alone.
+//! Every command that the program prints is a request, and parsing it gives the same request. So a run that fails in a
+//! sweep can be repeated alone.
 
 use std::fmt;
 use std::io;
@@ -24,7 +24,7 @@ pub struct Request {
     pub mode: Mode,
     /// The fabric; by default turmoil where possible.
     pub fabric: Option<FabricKind>,
-    /// Other values of the scenario, of the agent's configuration and of guards.
+    /// Values that replace those of the scenario, of the agent's configuration and of the rule switches.
     pub sets: Vec<Set>,
     /// An agent's configuration file, which replaces the scenario's `agent`.
     pub policy: Option<String>,

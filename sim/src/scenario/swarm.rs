@@ -1,4 +1,4 @@
-//! A scenario drawn from the seed: which faults there are, when, how strong, and what is called how often.
+//! Draws a random scenario from the seed: its faults, their times and strengths, and its services and call rates.
 //!
 //! It is written as the text of a scenario and read like any other, so that it can be seen, changed with `--set`, and
 //! cannot do what a file cannot. Only a few kinds of faults are drawn for each run (each with a probability of its own,

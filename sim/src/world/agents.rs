@@ -1,5 +1,5 @@
-//! The agents' states, reconstructed from their observers: each breaker's state and opening, whether a host considers
-//! itself deaf or sick, and what it has heard.
+//! The agents' states, reconstructed from their observers: each breaker's state and cluster trip, whether a host
+//! considers itself deaf or sick, and what it has heard.
 //!
 //! Every state change gets a sequence number. A caller notes the number when it asks. If the number is the same when
 //! the answer arrives, the agent decided in that state, whatever the clocks say.
@@ -37,21 +37,21 @@ pub(crate) struct BreakerState {
     pub(crate) since: Duration,
     /// The number of that change.
     pub(crate) changes: u64,
-    /// The opening it is in.
+    /// The host's participation in a cluster trip, if it is in one.
     pub(crate) participation: Option<Participation>,
     /// When Open ends at the latest, as it was said.
     pub(crate) open_until: Duration,
     /// How long Open was said to last.
     pub(crate) open_for: Duration,
-    /// Until when it was last Open by its own calls.
-    pub(crate) stood: Option<Duration>,
+    /// The last recorded time at which the breaker was in a local trip.
+    pub(crate) last_local_trip: Option<Duration>,
     /// Probes it said it granted.
     pub(crate) claimed: u64,
     /// The share of the calls it lets go while it ramps, and since when.
     pub(crate) share: Option<(Rate, Duration)>,
 }
 
-/// A stay in an opening.
+/// A host's participation in a cluster trip.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Participation {
     pub(crate) number: u64,
@@ -61,7 +61,7 @@ pub(crate) struct Participation {
     pub(crate) since: Duration,
     /// When it was entered.
     pub(crate) entered: Duration,
-    /// Whether the host's own calls said nothing of the sort.
+    /// Whether the host entered on its peers' reports, without evidence from its own calls.
     pub(crate) on_peer_reports: bool,
 }
 
@@ -74,7 +74,7 @@ impl Default for BreakerState {
             participation: None,
             open_until: Duration::ZERO,
             open_for: Duration::ZERO,
-            stood: None,
+            last_local_trip: None,
             claimed: 0,
             share: None,
         }
@@ -82,7 +82,7 @@ impl Default for BreakerState {
 }
 
 impl BreakerState {
-    /// Whether its host refuses calls, but for probes.
+    /// Whether the breaker rejects all calls, apart from probes.
     pub(crate) fn rejects(&self) -> bool {
         match self.state {
             StateKind::Open | StateKind::HalfOpen | StateKind::ForcedOpen => true,
@@ -90,29 +90,29 @@ impl BreakerState {
         }
     }
 
-    /// The opening it is in.
+    /// Returns the number of the cluster trip that the breaker is in.
     pub(crate) fn number(&self) -> Option<u64> {
         self.participation.map(|participation| participation.number)
     }
 
-    /// Whether its own calls opened it, now or since that time.
+    /// Whether the breaker is in a local trip, or has been in one since `from`.
     pub(crate) fn stood_since(&self, from: Duration) -> bool {
-        self.stands_alone() || self.stood.is_some_and(|stood| stood >= from)
+        self.is_tripped_locally() || self.last_local_trip.is_some_and(|last| last >= from)
     }
 
-    /// Open by its own calls alone.
-    fn stands_alone(&self) -> bool {
+    /// Whether the breaker is in a local trip: Open or HalfOpen outside a cluster trip.
+    fn is_tripped_locally(&self) -> bool {
         self.participation.is_none() && matches!(self.state, StateKind::Open | StateKind::HalfOpen)
     }
 
     fn changed(&mut self, at: Duration, transition: &Transition) {
-        if self.stands_alone() {
-            self.stood = Some(at);
+        if self.is_tripped_locally() {
+            self.last_local_trip = Some(at);
         }
         (self.state, self.since) = (transition.to, at);
         self.share = None;
         if matches!(transition.to, StateKind::ForcedOpen | StateKind::Disabled | StateKind::MetricsOnly) {
-            // A host takes no part in an opening during an override.
+            // A host takes no part in a cluster trip during an override.
             self.participation = None;
         }
         self.changes += 1;
@@ -122,11 +122,11 @@ impl BreakerState {
     }
 
     fn stepped(&mut self, at: Duration, notice: &ClusterNotice) {
-        let stands_alone = self.stands_alone();
+        let is_tripped_locally = self.is_tripped_locally();
         match *notice {
             ClusterNotice::Entered { number, from, on_peer_reports, .. } => {
-                if stands_alone {
-                    self.stood = Some(at);
+                if is_tripped_locally {
+                    self.last_local_trip = Some(at);
                 }
                 if from.is_some() {
                     self.open_until = at + self.open_for;

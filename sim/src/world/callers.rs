@@ -138,7 +138,7 @@ enum CallResult {
     Failed(&'static str),
     /// The scenario injected the failure.
     Made(&'static str),
-    /// A rate limit refused it, perhaps with a `Retry-After`.
+    /// A rate limit rejected it, perhaps with a `Retry-After`.
     Throttled(Option<Duration>),
     /// It got a 404, which is an answer to a breaker and a loss to its user.
     NotFound,

@@ -1,4 +1,4 @@
-//! Records demands and their attempts in the ledger: asked, granted or refused, in flight, settled.
+//! Records demands and their attempts in the ledger: asked, allowed or rejected, in flight, settled.
 //!
 //! An attempt dropped without an outcome was cancelled, or its application died. It is removed from the calls in flight
 //! and counted nowhere else.
@@ -127,7 +127,7 @@ impl World {
                 facts.ledger.last_mut(host, *path).continued_probes += 1;
             }
         }
-        let changes = |path: &PathId| (*path, facts.agents.at(host, *path).map_or(0, |place| place.changes));
+        let changes = |path: &PathId| (*path, facts.agents.at(host, *path).map_or(0, |breaker| breaker.changes));
         let levels = facts.roster.levels(service).iter().map(changes).collect();
         Asked { host, service, at, levels }
     }

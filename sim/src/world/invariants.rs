@@ -10,7 +10,7 @@
 //! An invariant is not applicable if its subject never occurs, as for one about probes in a run without a trip.
 //!
 //! Two invariants cannot be seen from outside and are tested as laws of the core: S3 (duplicated, late or reordered
-//! datagrams lead to the same state) and S11 (peers cannot alter a host's own testimony).
+//! datagrams lead to the same state) and S11 (peers cannot alter a host's own evidence).
 //!
 //! L2, L3 and S14 rely on a steady rate of calls, so they leave out those of applications, which L12 covers. S14, S16,
 //! L10 and L11 read every agent's status once a second, which happens only in scenarios that are `is_operated`.

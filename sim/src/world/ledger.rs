@@ -70,7 +70,7 @@ pub(crate) struct Bin {
     pub(crate) excused: u32,
     /// Those of them that left their host, but could not have succeeded.
     pub(crate) futile: u32,
-    /// Attempts that a breaker refused.
+    /// Attempts that a breaker rejected.
     pub(crate) rejected: u32,
     /// Attempts that were let through.
     pub(crate) granted: u32,

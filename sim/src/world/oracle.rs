@@ -4,8 +4,9 @@
 //! moment, including during warm-up, and no call that a fault dooms (see `odds`). [`ideal`] is a fluid model of that for
 //! another run's demand, so that no second run is needed.
 //!
-//! What is saved up is bounded by a fifth of a second's worth: enough that Poisson arrivals at 80 % of the capacity lose
-//! less than one call in 10,000, and little enough that a burst never waits for half of a usual timeout.
+//! The oracle saves up at most a fifth of a second of unused capacity. That is enough for Poisson arrivals at 80 % of
+//! the capacity to lose less than one call in 10,000, and little enough that a burst never waits for half of a usual
+//! timeout.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -102,7 +103,7 @@ pub(crate) fn ideal(service: Ideal, since: &[Bin]) -> Vec<f64> {
 /// Seconds' worth of capacity that may be saved up.
 const SAVED: f64 = 0.2;
 
-/// Calls that may be saved up however small the service: or bursts of three would be refused.
+/// The calls that may be saved up, however small the service is. With fewer, bursts of three would be rejected.
 const SAVED_MIN: f64 = 5.0;
 
 #[cfg(test)]

@@ -62,7 +62,7 @@ impl HostStates {
 }
 
 fn state(facts: &Facts, host: usize) -> HostState {
-    let letters = facts.agents.paths(host).map(|(_, place)| match place.state {
+    let letters = facts.agents.paths(host).map(|(_, breaker)| match breaker.state {
         StateKind::Open | StateKind::ForcedOpen => (3, 'O'),
         StateKind::HalfOpen => (2, 'H'),
         StateKind::Ramping => (1, 'R'),

@@ -66,7 +66,7 @@ impl Rival {
         }
     }
 
-    /// Returns `None` if the call is refused.
+    /// Returns `None` if the call is rejected.
     pub(super) fn acquire(&mut self, now: Duration, timeout: Duration, rng: &mut StdRng) -> Option<Ticket> {
         let is_probe = matches!(self, Self::ShortBreaker(ShortBreaker { open_until: Some(_), .. }));
         let is_allowed = match self {
@@ -129,9 +129,9 @@ impl Throttle {
             times.drain(..times.partition_point(|at| *at + Duration::from_secs(10) < now));
         }
         let (requests, successes) = (self.requests.len() as f64, self.successes.len() as f64);
-        let is_refused = rng.random::<f64>() < ((requests - 2.0 * successes) / (requests + 1.0)).min(0.95);
-        self.requests.extend(is_refused.then_some(now));
-        !is_refused
+        let is_rejected = rng.random::<f64>() < ((requests - 2.0 * successes) / (requests + 1.0)).min(0.95);
+        self.requests.extend(is_rejected.then_some(now));
+        !is_rejected
     }
 }
 

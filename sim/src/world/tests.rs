@@ -1,4 +1,4 @@
-//! A test bench for metrics and invariants: a world without a network, driven by hand. Also tests the world itself.
+//! The test fixture for metrics and invariants: a world without a network, driven by hand. Also tests the world itself.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -121,7 +121,7 @@ impl Fixture {
         )
     }
 
-    /// A host enters an opening; two failing hosts were needed.
+    /// A host enters a cluster trip; two failing hosts were needed.
     pub(crate) fn enters(&self, host: usize, service: &str, entered: Entered) -> &Self {
         let Entered { number, how, on_peer_reports } = entered;
         let from = self.breaker_state(host, service).number();
@@ -152,7 +152,7 @@ impl Fixture {
         self.changes(host, service, StateKind::Closed)
     }
 
-    /// A host takes in that another is in an opening.
+    /// A host receives a peer's report that the peer is in a cluster trip.
     pub(crate) fn hears(&self, host: usize, of: usize, service: &str, number: u64) -> &Self {
         let participation =
             Participation { number, phase: Phase::Open, age: Duration::ZERO, probes: Probes::default() };
@@ -199,7 +199,7 @@ impl Fixture {
         self
     }
 
-    /// A host asks and is refused.
+    /// A host asks for a permit, and the call is rejected.
     pub(crate) fn asks(&self, host: usize, service: &str) -> &Self {
         self.world.rejected(&self.world.ask(host, self.path(service)));
         self
@@ -235,7 +235,7 @@ impl Fixture {
     }
 }
 
-/// How a host enters an opening.
+/// How a host enters a cluster trip.
 #[derive(Clone, Copy)]
 pub(crate) struct Entered {
     pub(crate) number: u64,
@@ -253,7 +253,7 @@ pub(crate) fn adopted(number: u64) -> Entered {
     Entered { number, how: WayIn::Adopted, on_peer_reports: true }
 }
 
-/// How long Open lasts on the stand.
+/// How long Open lasts in the fixture.
 const OPEN: Duration = Duration::from_secs(2);
 
 #[test]
@@ -339,7 +339,7 @@ fn a_run_is_over_when_all_faults_are_and_all_was_closed_for_long() {
     fixture.until(1_000).fault(0, FaultEdge::Begins).until(60_000);
     assert!(!fixture.world.is_over(fixture.now()), "the fault goes on");
     fixture.fault(0, FaultEdge::Ends).changes(0, "a", StateKind::Open).until(120_000);
-    assert!(!fixture.world.is_over(fixture.now()), "a host refuses");
+    assert!(!fixture.world.is_over(fixture.now()), "a host rejects calls");
     fixture.changes(0, "a", StateKind::Closed).call(0, "a", AttemptOutcome::Good).until(150_000);
     assert!(!fixture.world.is_over(fixture.now()), "not yet for long");
     fixture.until(150_300);

@@ -1,4 +1,4 @@
-//! Tells a run as a timeline: its faults, the first trip after each, protection and recovery.
+//! Builds a run's timeline: its faults, the first trip after each, protection and recovery.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;

@@ -54,7 +54,8 @@ impl Trips {
     }
 }
 
-/// What opened a breaker, if that is what happened: probes that fail prolong an opening, and operators are not simulated.
+/// Returns what opened a breaker, or `None` if the transition is not a new trip. A failed probe only prolongs a trip,
+/// and an operator's override does not count.
 pub(super) fn opened_by(changed: &Transition) -> Option<OpenedBy> {
     if changed.to != StateKind::Open || changed.from == StateKind::HalfOpen {
         return None;
@@ -93,9 +94,9 @@ mod tests {
         change(0, StateKind::HalfOpen, StateKind::Open, Reason::ProbeFailed);
         change(1, StateKind::Closed, StateKind::Open, own());
         change(2, StateKind::Closed, StateKind::Open, Reason::ClusterAdopted { number: 1, hosts: 2, callers: 3 });
-        let openings = fixture.finish().trips;
-        let reported: Vec<_> = openings.iter().map(|one| (one.by, one.times, one.hosts, one.first_s)).collect();
+        let trips = fixture.finish().trips;
+        let reported: Vec<_> = trips.iter().map(|one| (one.by, one.times, one.hosts, one.first_s)).collect();
         assert_eq!(reported, [(OpenedBy::Policy, 2, 2, 1.5), (OpenedBy::Cluster, 1, 1, 1.5)]);
-        assert_eq!(openings[0].reason, "2 failures in a row (limit 2)");
+        assert_eq!(trips[0].reason, "2 failures in a row (limit 2)");
     }
 }

@@ -1,4 +1,4 @@
-//! What the program tells a user about a partition, and how it ends.
+//! Tests the summaries that the program prints, for example of a partition, and its exit status.
 
 use std::fs;
 use std::path::PathBuf;

@@ -1,5 +1,5 @@
-//! The program as users start it, as far as nothing is simulated: what is wrong with a command or a file is said before
-//! anything runs, with status 2.
+//! Tests the program's command line without simulating: an invalid command or file is reported before anything runs,
+//! with status 2.
 
 use std::fs;
 use std::path::PathBuf;

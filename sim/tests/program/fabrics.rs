@@ -1,5 +1,5 @@
-//! Both fabrics, run as users run them: a process each. The first question is about the simulator itself: does the same
-//! seed give the same run?
+//! Tests both fabrics as users run them, with one process for each run. Above all, the same seed must give the same
+//! run.
 
 use std::path::PathBuf;
 use std::process::Command;

@@ -1,5 +1,5 @@
-//! Many runs, as users start them: every run is a process, what is finished is remembered, what fails can be replayed
-//! alone. The scenario is the quickest there is; what runs show is not the point here.
+//! Tests commands that start many runs: every run is a process, finished runs are journaled, and a failed run can be
+//! replayed alone. The tests use the quickest scenario, because the results of the runs do not matter here.
 
 use std::fs;
 use std::path::PathBuf;

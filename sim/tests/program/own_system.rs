@@ -1,4 +1,4 @@
-//! What a team does with a scenario of its own: its routes and policies, and the what-if.
+//! Tests what a team does with a scenario of its own: its routes and policies, and the what-if.
 
 use std::fs;
 use std::process::{Command, Output};

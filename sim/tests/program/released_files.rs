@@ -1,4 +1,4 @@
-//! Files that a released simulator wrote open whole in this one. Never regenerate them.
+//! Tests that this simulator can fully read the files that released ones wrote. Never regenerate those files.
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests fail like the tests themselves")]
 

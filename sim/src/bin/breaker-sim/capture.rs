@@ -1,4 +1,4 @@
-//! `breaker-sim capture`.
+//! Runs `breaker-sim capture`, which writes the scenario of a running cluster.
 
 use std::fs;
 use std::io::{Write, stderr};

@@ -1,4 +1,4 @@
-//! `breaker-sim compare`.
+//! Runs `breaker-sim compare`, which runs the same seeds in several modes or under two policies.
 
 use std::num::NonZeroUsize;
 use std::ops::ControlFlow;

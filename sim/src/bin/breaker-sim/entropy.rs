@@ -1,4 +1,4 @@
-//! The operating system's entropy, replaced by a seed on the threads that ask for it.
+//! Replaces the operating system's entropy with a seeded sequence, on the threads that ask for it.
 //!
 //! The agent derives all randomness from one seed, but its dependencies do not: hash maps, chitchat and tokio seed
 //! themselves from the C library's `getrandom`. The standard library and the `getrandom` crate both look that symbol up

@@ -1,4 +1,4 @@
-//! `breaker-sim what-if`.
+//! Runs `breaker-sim what-if`, which ranks the faults that could happen to a scenario.
 
 use breaker_sim::experiments::what_if::Analysis;
 use breaker_sim::memory;

@@ -1,4 +1,4 @@
-//! The same seeds under two policy files and without a breaker, with a conclusion: which policy is better, and why.
+//! Runs the same seeds under two policy files and without a breaker, and concludes which policy is better, and why.
 //!
 //! The policies are judged by `cost`, seed by seed. One is better only if its lead is too large and too steady for chance.
 

@@ -1,4 +1,4 @@
-//! breakerd beside the simple rivals, by cost, with a conclusion in one sentence.
+//! Ranks breakerd against the simple rival rules by cost, and gives a conclusion in one sentence.
 
 use std::collections::BTreeMap;
 use std::fmt;

@@ -1,4 +1,4 @@
-//! Comparisons with a function for a runner: nothing is simulated.
+//! Tests comparisons with a function as the runner, so nothing is simulated.
 
 use super::*;
 use crate::experiments::journal::Journal;

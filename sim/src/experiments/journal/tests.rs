@@ -1,4 +1,4 @@
-//! Files in a folder of their own: written, torn, of other arguments.
+//! Tests journals in a temporary folder: complete files, truncated ones, and those written with other arguments.
 
 use std::fs;
 

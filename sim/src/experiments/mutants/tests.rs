@@ -16,12 +16,12 @@ fn is_mutant(request: &Request) -> bool {
 
 #[test]
 fn every_bait_is_a_good_request() {
-    for (guard, baits) in BAITS {
+    for (rule, baits) in BAITS {
         for bait in baits {
             let mut request = with(bait, 3);
-            request.sets.push(format!("guards.{guard}=off").parse().unwrap());
+            request.sets.push(format!("guards.{rule}=off").parse().unwrap());
             let mut run = request.run().unwrap_or_else(|error| panic!("{request}: {error}"));
-            assert!(!std::mem::replace(run.scenario.switches.named(guard).unwrap(), true));
+            assert!(!std::mem::replace(run.scenario.switches.named(rule).unwrap(), true));
             assert_eq!(run.scenario.switches, RuleSwitches::ON);
         }
     }

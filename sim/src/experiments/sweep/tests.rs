@@ -1,4 +1,4 @@
-//! Sweeps with a function for a runner: nothing is simulated.
+//! Tests sweeps with a function as the runner, so nothing is simulated.
 
 use std::sync::Mutex;
 

@@ -1,4 +1,4 @@
-//! What each fault does to which datagrams, how often it counts, and how long datagrams take.
+//! Tests which datagrams each fault affects, how its hits are counted, and how long datagrams take.
 
 use rand::SeedableRng;
 

@@ -1,4 +1,4 @@
-//! Limits of sockets, what ports count, recordings, and dead gossip, without anything that runs.
+//! Tests ports without running machines: the limits of sockets, the counters, replays and dead gossip.
 
 use std::time::Duration;
 

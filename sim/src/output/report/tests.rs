@@ -74,7 +74,7 @@ fn a_metric_that_was_not_measured_is_a_dash() {
 
 #[test]
 fn what_a_policy_opened_stands_beside_what_the_cluster_did() {
-    let cluster_trip = |by, times| TripOutcome {
+    let trip = |by, times| TripOutcome {
         service: "pay".to_owned(),
         by,
         times,
@@ -82,7 +82,7 @@ fn what_a_policy_opened_stands_beside_what_the_cluster_did() {
         first_s: 30.25,
         reason: "2 failures in a row (limit 2)".to_owned(),
     };
-    let openings = vec![cluster_trip(OpenedBy::Policy, 7), cluster_trip(OpenedBy::Cluster, 1)];
+    let openings = vec![trip(OpenedBy::Policy, 7), trip(OpenedBy::Cluster, 1)];
     let page = Report(&Outcome { openings, ..Outcome::default() }).to_string();
     let lines = "pay opened by its policy: 7 times on 4 hosts, first at 30.25 s: 2 failures in a\n    row (limit 2)\n\
                  pay opened by the cluster: once on 4 hosts, first at 30.25 s";

@@ -6,7 +6,7 @@
 //!     |          ^^^^
 //! ```
 //!
-//! What was given with `--set` stands in no line and is named by its path. Tabs and control characters of a line are
+//! A value from `--set` has no line, so it is named by its path. Tabs and control characters of a line are
 //! shown as spaces, long lines are cut around the caret: a file can neither shift the caret nor flood a terminal.
 
 use std::fmt;

@@ -1,4 +1,4 @@
-//! What a scenario expects: bounds of metrics, in the units of the metrics.
+//! Reads a scenario's `expect`: bounds on metrics, in the units of the metrics.
 
 use std::collections::BTreeMap;
 

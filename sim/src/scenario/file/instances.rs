@@ -96,7 +96,7 @@ fn read(service: &str, found: &Found<'_>, findings: &mut Findings) -> Option<Vec
     Some(names)
 }
 
-/// Returns one of a service's equal instances. Workers and places in the queue are rounded up.
+/// Returns one of a service's equal instances. Workers and slots in the queue are rounded up.
 pub(super) fn part_of(service: Service, instances: usize) -> Service {
     let parts = instances as f64;
     let workers = service.shape.workers.map(|workers| workers.div_ceil(instances));

@@ -1,4 +1,4 @@
-//! Reading scenarios. The texts of faults are compared whole: they are what users of scenarios read most.
+//! Tests the reading of scenarios. Error messages are compared in full, because users of scenarios read them most.
 
 mod applications;
 mod faulty;

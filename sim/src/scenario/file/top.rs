@@ -1,4 +1,4 @@
-//! The top of a scenario: its name, length, hosts, links; everything else is below.
+//! Reads the top level of a scenario: its name, duration, hosts and links. Other modules read the sections below it.
 //!
 //! `--hosts` replaces the number of hosts, or distributes it over the zones in the file's proportions (largest
 //! remainder, no zone empty). That happens first, so that host names and shares refer to the final cluster.
@@ -265,7 +265,7 @@ fn latency(found: &Found<'_>, findings: &mut Findings) -> Option<(Duration, Dura
     })
 }
 
-/// Returns the enabled guards, and any obsolete ones that the scenario names.
+/// Reads the key `guards`. Returns the rule switches, and any retired rules that the scenario names.
 fn switches(found: &Found<'_>, findings: &mut Findings) -> (RuleSwitches, Vec<&'static str>) {
     let mut switches = RuleSwitches::ON;
     let known: Vec<&'static str> = RuleSwitches::NAMES.iter().copied().chain(GONE).collect();
@@ -273,14 +273,14 @@ fn switches(found: &Found<'_>, findings: &mut Findings) -> (RuleSwitches, Vec<&'
     for name in known {
         let Some(found) = section.found(name) else { continue };
         let is_on = switch(&found, findings);
-        if let (Some(is_on), Some(guard)) = (is_on, switches.named(name)) {
-            *guard = is_on;
+        if let (Some(is_on), Some(rule)) = (is_on, switches.named(name)) {
+            *rule = is_on;
         }
     }
     (switches, GONE.into_iter().filter(|name| section.found(name).is_some()).collect())
 }
 
-/// Scenarios written for agents that had these guards still run.
+/// The retired rules. Scenarios that name them still run.
 const GONE: [&str; 11] = [
     "join_cap",
     "own_cut",

@@ -1,4 +1,4 @@
-//! From a request to a run; that printed commands mean the same request is the command line's to test.
+//! Tests how a request becomes a run. The command line's tests check that a printed command means the same request.
 
 use std::time::Duration;
 

@@ -1,4 +1,5 @@
-//! Acquires permits from whoever decides in the run's mode, and reports their outcomes.
+//! Acquires permits from the agent, the oracle or a rival rule, depending on the run's mode, and reports their
+//! outcomes.
 
 use std::collections::BTreeMap;
 use std::sync::{MutexGuard, PoisonError};

@@ -24,7 +24,7 @@ pub(super) struct WorkerPool<'a> {
     index: usize,
     /// In parts of a worker.
     workers: Semaphore,
-    /// The workers and the places in the queue.
+    /// The workers and the slots in the queue.
     room: Semaphore,
     registration: Option<Registration>,
 }
@@ -77,7 +77,7 @@ impl Applications {
         if pool.workers.available_permits() < parts {
             self.world.pool_exhausted(self.host, &pool.application);
         }
-        let Ok(_place) = pool.room.try_acquire() else { return Ok(Verdict::Unavailable) };
+        let Ok(_slot) = pool.room.try_acquire() else { return Ok(Verdict::Unavailable) };
         let _worker = pool.workers.acquire_many(parts as u32).await.map_err(io::Error::other)?;
         if let Some(registration) = &pool.registration {
             self.world.waited(registration.service, came);

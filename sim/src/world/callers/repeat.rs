@@ -26,7 +26,7 @@ pub(super) struct Attempts<'a> {
 /// An attempt's result, and whether it may be retried.
 type Ended = io::Result<(CallResult, bool)>;
 
-/// An attempt that has a worker. Dropping it ends the attempt as refused or cancelled.
+/// An attempt that has a worker. Dropping it ends the attempt as rejected or cancelled.
 struct Unfinished<'a> {
     of: &'a Attempts<'a>,
     /// Where and when it was sent.

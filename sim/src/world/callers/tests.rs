@@ -1,5 +1,5 @@
-//! Applications against services, in paused time, over datagrams that take a millisecond; in oracle mode, since no agent
-//! is needed to see what callers do with answers.
+//! Tests applications against services, in paused time, over datagrams that take a millisecond. The tests use oracle
+//! mode, since no agent is needed to see what callers do with answers.
 
 use std::collections::VecDeque;
 use std::io;
@@ -173,7 +173,7 @@ async fn whoever_knows_everything_calls_nothing_that_is_down() {
     let (sum, bit, _) =
         lived(&run(10.0, 2, vec![FaultKind::ServiceDown { service: "payments".to_owned(), mode: Down::Hang }])).await;
     assert_eq!((sum.granted, sum.served, bit[0]), (0, 0, 0));
-    assert_eq!(sum.rejected, sum.demand, "a refusal is honoured, not tried again");
+    assert_eq!(sum.rejected, sum.demand, "a rejection is honoured, not tried again");
 }
 
 #[tokio::test(start_paused = true)]

@@ -1,7 +1,7 @@
-//! L9: a host on its own uses only its own breaker. With gossip off, one host or one caller of a service, there are no
-//! openings.
+//! Checks that a host on its own uses only its own breaker (L9). With gossip off, one host or one caller of a service,
+//! there must be no cluster trips.
 //!
-//! That each decision is then that of the lone breaker is a law of the agent's core.
+//! The core's own tests check that each decision is then the one that a local breaker would make.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! S14: every refusal has a cause that is still true.
+//! Checks that every rejection has a cause that is still true (S14).
 //!
 //! A breaker is forced open only while a force-open order lasts; L10 checks that the order is also the latest. A breaker
 //! is Open, HalfOpen or Ramping only while something is wrong with the service, or for the time that a recovery takes

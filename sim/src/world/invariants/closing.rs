@@ -1,11 +1,12 @@
-//! L2, L5 and the second half of L8: breakers of healthy services close, and partitioned hosts agree again.
+//! Checks that the breakers of healthy services close (L2, and the second half of L8), and that hosts agree again after
+//! a partition (L5).
 //!
 //! A breaker may stay open for its announced time, plus the time its probes may take. The bound starts at the later of
-//! two moments: the end of the last fault that could keep it open, and the end of its Open at that time. A reopening
-//! moves that end only if a call failed, even if the breaker closed in between. Probes are calls, so the bound includes
-//! the time until enough calls must have arrived.
+//! two moments: the end of the last fault that could keep it open, and the end of its Open state at that time. Another
+//! trip moves that end only if a call failed, even if the breaker closed in between. Probes are calls, so the bound
+//! includes the time until enough calls must have arrived.
 //!
-//! L5 has the same bound: without a majority, hosts in different openings leave them through their own probes.
+//! L5 has the same bound: without a majority, hosts in different cluster trips leave them through their own probes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -135,7 +136,7 @@ impl OpenDeadlines {
         }
     }
 
-    /// Records that a breaker refuses until `until`. An unjustified reopening keeps the old deadline.
+    /// Records that a breaker rejects calls until `until`. An unjustified repeated trip keeps the old deadline.
     fn opens(&mut self, facts: &Facts, at: Duration, host: usize, path: PathId, until: Duration) {
         let who = (host, path);
         let again = self.0.get(&who).filter(|end| end.closed.is_none_or(|closed| closed + APART > at)).copied();
@@ -169,8 +170,8 @@ impl OpenDeadlines {
     }
 }
 
-/// Returns whether recent failures justify a trip: the host's own or, in an opening, those of any host without injected
-/// failures.
+/// Returns whether recent failures justify a trip: the host's own or, in a cluster trip, those of any host without
+/// injected failures.
 fn has_failed(facts: &Facts, at: Duration, host: usize, path: PathId) -> bool {
     let window = Window::before(at, PROPAGATION);
     let failed = |of: usize, service: PathId| facts.ledger.last(of, service).failed.is_some_and(|at| window.has(at));
@@ -185,7 +186,7 @@ fn has_failed(facts: &Facts, at: Duration, host: usize, path: PathId) -> bool {
 #[derive(Default)]
 pub(super) struct OneNumber {
     ends: OpenDeadlines,
-    /// Since when hosts are in different openings.
+    /// Since when hosts are in different cluster trips.
     divided: BTreeMap<PathId, Duration>,
 }
 
@@ -226,7 +227,7 @@ impl Invariant for OneNumber {
     }
 }
 
-/// The openings of the pool that has the most.
+/// Returns the numbers of the cluster trips that live hosts are in, for the pool that has the most of them.
 fn numbers(facts: &Facts, path: PathId) -> BTreeSet<u64> {
     let mut pools: BTreeMap<_, BTreeSet<u64>> = BTreeMap::new();
     for host in facts.truth.live() {
@@ -251,8 +252,8 @@ const SPACED: Duration = Duration::from_secs(3);
 const PROBES: f64 = 3.0;
 const CALLS: f64 = 8.0;
 
-/// After this long closed, a trip is not a reopening.
+/// Once a breaker has been closed for this long, its next trip counts as a new one.
 const APART: Duration = Duration::from_secs(10);
 
-/// The time for connected hosts to agree on one opening: 3 s to regain contact, plus two gossip intervals.
+/// The time for connected hosts to agree on one cluster trip: 3 s to regain contact, plus two gossip intervals.
 const AGREED: Duration = Duration::from_secs(5);

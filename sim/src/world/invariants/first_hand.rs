@@ -1,13 +1,14 @@
-//! S1, second half: no host enters an opening while its own calls succeed.
+//! Checks that no host enters a cluster trip while its own calls succeed (the second half of S1).
 //!
 //! A host that reaches a service keeps using it, however many others fail. If the ledger shows at least three calls in
-//! the judged span, all successful, the host must not start, join or adopt an opening. Moving to another number is not
-//! entering.
+//! the judged span, all successful, the host must not start, join or adopt a cluster trip. Moving from one trip's
+//! number to another does not count as entering.
 //!
 //! The check is skipped where the host's count may differ from the ledger. The oldest quarter of a span counts only
-//! partly, so successes must lie in the other three, and failures more than 1.25 spans back (`core/src/calls/spans.rs`).
-//! Testimony is cleared on leaving an opening and on restart. A breaker in the middle of a path depends on its
-//! children. And the calls of a host that considers itself sick count nowhere.
+//! partly, so successes must lie in the other three, and failures more than 1.25 spans back
+//! (`core/src/calls/spans.rs`). A host clears its evidence when it leaves a cluster trip and when it restarts. A
+//! breaker in the middle of a path depends on its children. And the calls of a host that considers itself sick are not
+//! counted.
 
 use std::time::Duration;
 

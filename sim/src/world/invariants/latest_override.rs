@@ -1,4 +1,4 @@
-//! L10: the latest order is in force on every connected host.
+//! Checks that the latest order (a cluster-wide override) is in force on every connected host (L10).
 //!
 //! A host must know an order once it has accepted it, or once it has been connected for [`SETTLING`] to a host that
 //! knows it. From then on it never shows an earlier order, also after a restart from saved state. Where two orders are

@@ -1,4 +1,4 @@
-//! S15: a limit without a trip has a real cause.
+//! Checks that a limit that applies without a trip has a real cause (S15).
 //!
 //! A rejection with `calls_overdue` needs something that delays calls or leaves them unanswered, no longer ago than a
 //! call can last. So such a limit also has to end. A ramp from Closed with `overloaded` needs a recent queue, slowdown or

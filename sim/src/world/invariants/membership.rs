@@ -1,4 +1,5 @@
-//! L11 and S16: hosts that can reach each other list each other as live, and forget those that have departed.
+//! Checks the agents' lists of peers: hosts that can reach each other list each other as live (L11), and forget those
+//! that have departed (S16).
 //!
 //! No key rotation, restart or change of membership may split the cluster for good.
 

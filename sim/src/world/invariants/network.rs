@@ -1,4 +1,6 @@
-//! S4 and S13, checked per incarnation from the counters. An agent accepts no more datagrams than the genuine ones that
+//! Checks that gossip ignores replayed datagrams (S4) and stays within its budget (S13).
+//!
+//! Both are checked per incarnation, from the counters. An agent accepts no more datagrams than the genuine ones that
 //! reached it. Its alerts and writes always stay within budget, and it sends no alerts when idle.
 //!
 //! The engine replays recorded datagrams after each restart. An agent that accepted one would exceed its number of

@@ -1,8 +1,9 @@
-//! S8 and S12: opening numbers only rise, and only because of calls.
+//! Checks that the numbers of cluster trips only rise (S8), and only because of calls (S12).
 //!
-//! Within an incarnation a host enters rising numbers, so none twice, unless an operator intervened. A host starts an opening above all numbers it has
-//! heard, which shows from outside that its highest known number did not fall. And no opening starts after more than
-//! the longest span without calls, as one that fed on its own gossip would.
+//! Within an incarnation, a host enters trips with rising numbers, and so none twice, unless an operator intervened. A
+//! trip that a host starts has a number above all that the host has heard. This shows from outside that its highest
+//! known number did not fall. No trip starts after more than the longest span without calls, as it would if gossip
+//! alone could sustain trips.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -22,12 +23,12 @@ pub(super) struct Rising {
     known: BTreeMap<(usize, PathId), KnownNumbers>,
 }
 
-/// The opening numbers that this incarnation knows for a path.
+/// The numbers of cluster trips that this incarnation knows for a path.
 #[derive(Clone, Copy, Default)]
 struct KnownNumbers {
     entered: u64,
     heard: u64,
-    /// Whether it left its last opening without probes. It may then enter it again.
+    /// Whether the host left its last cluster trip without probes. It may then enter that trip again.
     may_return: bool,
 }
 
@@ -129,5 +130,5 @@ impl Invariant for NoEcho {
     }
 }
 
-/// The longest span, the 3 s that testimony may be old, and as long for what was still on its way.
+/// The longest span, plus 3 s for the age of a peer report, and as long for those still in transit.
 const REMEMBERED: Duration = Duration::from_secs(72);

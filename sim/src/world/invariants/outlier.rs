@@ -1,4 +1,4 @@
-//! L8, first half: a sick host detects it within 10 s.
+//! Checks that a sick host recognizes its own fault within 10 s (the first half of L8).
 //!
 //! This applies to a host that fails nearly all calls to at least three services, and calls each often enough to fail
 //! in every span. Few other hosts may be sick, and nothing else may be wrong. `closing` checks the second half: that

@@ -1,4 +1,4 @@
-//! S5: Open permits nothing, HalfOpen only claimed probes.
+//! Checks that an Open breaker allows no calls, and a HalfOpen one only the probes that it has claimed (S5).
 //!
 //! Checked from the callers' side. A grant counts only if the breaker's state has not changed since the acquire, so the
 //! agent must have decided in that state.

@@ -1,4 +1,4 @@
-//! S6 and L3: probes stay within budget, and are sent in time.
+//! Checks that probes stay within their budget (S6), and are sent in time (L3).
 //!
 //! The budget follows from the agents' pace, per service and group of connected hosts, and is higher after a first
 //! success. Any 60 s may exceed it by a quarter, for claims that cross in transit, unless the scenario sets its own
@@ -115,7 +115,7 @@ impl ProbeBudget {
 /// L3.
 #[derive(Default)]
 pub(super) struct InTime {
-    /// When something last happened to the openings of a path.
+    /// When something last happened to the cluster trips of a path.
     moved: BTreeMap<PathId, Duration>,
 }
 

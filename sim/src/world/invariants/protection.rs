@@ -1,11 +1,12 @@
-//! L1: a service that is dead for all its callers is refused by 99 % of them after few failed calls.
+//! Checks that an outage is detected quickly (L1): if a service is dead for all its callers, 99 % of them must reject
+//! calls to it after few failed calls.
 //!
 //! "Few" is three times the minimum throughput or a quarter second of demand, whichever is more, plus the calls in
-//! flight when the service died or when 99 % refused. Failed calls are retried at once, so the call rate is demand
-//! times attempts. Only an isolated outage is judged: no other fault during it or in the minute before, and all hosts
-//! running and known to each other. A scenario's own bound on failed calls replaces this one. In a fleet, each pool
-//! has a minimum of its own. The calls of a fan-out fail together on one host, so they count as one. Callers that leave
-//! early are no evidence at first, so each host may lose a run of their calls too.
+//! flight when the service died or when 99 % began to reject. Failed calls are retried at once, so the call rate is
+//! demand times attempts. Only an isolated outage is judged: no other fault during it or in the minute before, and all
+//! hosts running and known to each other. A scenario's own bound on failed calls replaces this one. In a fleet, each
+//! pool has a minimum of its own. The calls of a fan-out fail together on one host, so they count as one. Callers that
+//! leave early are no evidence at first, so each host may lose a run of their calls too.
 //!
 //! A library avoids a dead instance instead of rejecting it, so T7 replaces this check where a twin judges the choice.
 
@@ -37,9 +38,9 @@ struct TotalOutage {
 }
 
 enum OutageProgress {
-    /// Too few refuse.
+    /// Too few callers reject calls so far.
     Awaited,
-    /// 99 % refuse; `in_flight` calls were pending then.
+    /// 99 % of the callers reject calls; `in_flight` calls were pending then.
     Rejected { at: Duration, in_flight: usize },
     /// The outage ended first. If the service hung, the `in_flight` calls fail afterwards.
     Over { at: Duration, in_flight: usize },
@@ -101,9 +102,9 @@ impl Protected {
 
 impl TotalOutage {
     fn look(&mut self, facts: &Facts, at: Duration) {
-        let refuses = |host: &&usize| facts.is_protected(**host, self.service, self.from);
+        let rejects = |host: &&usize| facts.is_protected(**host, self.service, self.from);
         let callers = facts.roster.callers(self.service);
-        if callers.keys().filter(refuses).count() * 100 >= callers.len() * 99 {
+        if callers.keys().filter(rejects).count() * 100 >= callers.len() * 99 {
             self.end = OutageProgress::Rejected { at, in_flight: facts.ledger.in_flight(self.service) };
         }
     }

@@ -1,4 +1,5 @@
-//! S5, S7 and L4 on the ramp: only the share is admitted, shares rise step by step, and every stage ends.
+//! Checks the ramp after a trip: only its share of the calls is allowed (S5), the share rises step by step (S7), and
+//! every stage ends (L4).
 //!
 //! The share of a ramp is known from its first change on. Written steps apply exactly. Otherwise a fan-out may borrow
 //! from later ones, and beside calls that wait, a ramp limits the rate instead. A call is outside the share if its

@@ -1,4 +1,4 @@
-//! L12: a host whose calls would succeed is not rejected for longer than the bound.
+//! Checks that traffic returns in time: a host whose calls would succeed rejects them for no longer than a bound (L12).
 //!
 //! The bound is the wait for a probe, the requests that its probes need, and the ramp. Requests are counted as they
 //! arrive, so there is no slack for chance. The bound starts again when a call of this host fails or would fail. Faults
@@ -47,7 +47,7 @@ struct Episode {
     /// When the bound began.
     since: Duration,
     stage: Stage,
-    /// When the host last entered an opening.
+    /// When the host last entered a cluster trip.
     entered: Option<Duration>,
 }
 
@@ -110,7 +110,7 @@ impl Readmitted {
             Notice::Changed(change) => match change.to {
                 StateKind::Open | StateKind::HalfOpen | StateKind::Ramping => {
                     let episode = episodes.entry(host).or_insert_with(new);
-                    // An opening is announced before its Open time.
+                    // A cluster trip is announced before its Open time.
                     if episode.since == at {
                         episode.restart(facts, at);
                     }
@@ -120,7 +120,7 @@ impl Readmitted {
             },
             Notice::Cluster(ClusterNotice::Entered { from: None, .. }) => {
                 let episode = episodes.entry(host).or_insert_with(new);
-                // Only an opening without a failure of its own teaches a host to distrust the next one.
+                // A host distrusts the next cluster trip only if none of its own calls failed in this one.
                 if facts.ledger.last(host, path).failed.map(|failed| failed + EVIDENCE) >= episode.entered {
                     episode.restart(facts, at);
                 }
@@ -141,7 +141,7 @@ fn sweep(facts: &Facts, at: Duration, path: PathId, episodes: &mut BTreeMap<usiz
     let is_limited = episodes.keys().any(|host| ledger.last(*host, path).limited >= Some(window.from));
     episodes.iter_mut().find_map(|(&host, episode)| {
         let last = ledger.last(host, path);
-        // In an opening, a host whose own calls may still hang waits for the trial of the peer that has the turn.
+        // In a cluster trip, a host whose own calls may still hang waits for the trial of the peer that has the turn.
         let awaits_trial = is_limited
             && agents.number(host, path).is_some()
             && last.limited.is_some_and(|limited| limited + roster.longest_call(path) >= at);
@@ -259,7 +259,7 @@ pub(super) fn hold(roster: &Roster, host: usize, path: PathId) -> Duration {
 const REJECTIONS: u64 = 10;
 const PAUSE: Duration = Duration::from_secs(1);
 
-/// In an opening, a host probes after this time for each calling host, within these limits.
+/// In a cluster trip, a host probes after this time for each calling host, within these limits.
 const TURN: Duration = Duration::from_millis(500);
 const TURN_MIN: Duration = Duration::from_secs(2);
 const TURN_MAX: Duration = Duration::from_secs(60);
@@ -273,7 +273,7 @@ const RAMP_AFTER_CUTS: Duration = Duration::from_millis(11_600);
 /// A wait in the queue that can end a ramp's climb.
 const QUEUED: Duration = Duration::from_millis(10);
 
-/// A failure this long before an opening is part of it.
+/// A failure this long before a cluster trip is part of it.
 const EVIDENCE: Duration = Duration::from_secs(4);
 
 /// After this long closed, a trip has a bound of its own.

@@ -1,8 +1,8 @@
-//! L6 and L7: a restarted or resumed host joins the majority's opening.
+//! Checks that a host joins the majority's cluster trip after a restart (L6) or a pause (L7).
 //!
-//! It must join the opening that more than half of the live callers are in, unless they leave it first. There are
-//! exceptions: a restarted host knows a service only once it is called, may trust its own successes, and refuses only a
-//! limited number of services on hearsay.
+//! The host must join the trip that more than half of the live callers are in, unless they leave it first. There are
+//! exceptions: a restarted host knows a service only once it is called, may trust its own successes, and opens only a
+//! limited number of breakers on its peers' reports.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -35,9 +35,9 @@ enum Absence {
 struct Awaited {
     /// When it came back.
     back: Duration,
-    /// Since when that opening has existed and the host has known the service.
+    /// Since when the majority's cluster trip has existed and the host has known the service.
     since: Duration,
-    /// The opening most are in.
+    /// The number of the cluster trip that most callers are in.
     number: Option<u64>,
 }
 
@@ -115,7 +115,7 @@ impl Invariant for Returning {
     }
 }
 
-/// Updates which opening the host must join, and returns whether it is still expected to.
+/// Updates which cluster trip the host must join, and returns whether it is still expected to.
 fn is_awaited(facts: &Facts, at: Duration, from: Absence, host: usize, path: PathId, awaited: &mut Awaited) -> bool {
     let window = Window::before(at, SETTLING);
     let breaker = facts.agents.of(host, path);
@@ -140,12 +140,12 @@ fn is_awaited(facts: &Facts, at: Duration, from: Absence, host: usize, path: Pat
     true
 }
 
-/// Whether a host is in the opening that most are in.
+/// Whether a host is in the cluster trip that most callers are in.
 fn is_in_cluster_trip(facts: &Facts, host: usize, path: PathId) -> bool {
     facts.agents.number(host, path).is_some_and(|number| Some(number) == most(facts, path))
 }
 
-/// The opening that more than half of the live callers are in.
+/// Returns the number of the cluster trip that more than half of the live callers are in.
 fn most(facts: &Facts, path: PathId) -> Option<u64> {
     let callers: Vec<usize> =
         facts.roster.callers(path).keys().copied().filter(|host| facts.truth.is_live(*host)).collect();

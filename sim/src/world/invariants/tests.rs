@@ -37,7 +37,7 @@ fn breaks(fixture: &Fixture, invariant: &str) -> bool {
     fixture.broken().iter().any(|name| name == invariant)
 }
 
-/// Puts `hosts` hosts in a justified first opening of `a`.
+/// Puts `hosts` hosts in a justified first cluster trip of `a`.
 fn opened(hosts: usize, faults: Vec<Fault>) -> Fixture {
     let fixture = fixture(hosts, faults);
     fixture.until(10_000).strains("a");

@@ -1,9 +1,9 @@
-//! S1 and S2: every trip is justified.
+//! Checks that every trip is justified (S1 and S2).
 //!
-//! S1 checks an opening against the ledger: enough hosts had failures or were Open on their own. The window is the
+//! S1 checks a cluster trip against the ledger: enough hosts had failures or were Open on their own. The window is the
 //! judged span, plus three seconds for a failure digest in transit, plus the three quarters of a span for which
-//! reported counts stay in use (`core/src/calls/spans.rs`). S2 is the converse: while the service is healthy and sick or
-//! lying hosts are short of a quorum, no other host trips. It looks back over the longest span, to rule out earlier
+//! reported counts stay in use (`core/src/calls/spans.rs`). S2 is the converse: while the service is healthy and sick
+//! or lying hosts are short of a quorum, no other host trips. It looks back over the longest span, to rule out earlier
 //! faults.
 
 use std::collections::BTreeSet;
@@ -113,7 +113,7 @@ pub(super) const WARRANTED: &str =
 /// The part of a span's length for which its reported counts stay in use.
 const RECEIVED_LATE: f64 = 0.75;
 
-/// How old testimony may be and still count.
+/// How old a peer report may be and still count.
 const ON_ITS_WAY: Duration = Duration::from_secs(3);
 
 /// Two hosts at least must find a service failing.

@@ -1,7 +1,7 @@
-//! Since when all live hosts agree after the last fault, and when there is nothing more to learn from a run.
+//! Measures how soon all live hosts agree after the last fault, and decides when a run can end early.
 //!
-//! Hosts agree about a service when all its callers in a pool are in the same opening, or all in none and closed. It is
-//! looked at once a bin.
+//! Hosts agree about a service when all its callers in a pool are in the same state: in the same cluster trip, tripped
+//! locally, or closed. This is checked once for each bin of the ledger.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -45,8 +45,8 @@ impl Agreement {
 pub(super) fn agree(facts: &Facts, path: PathId) -> bool {
     let callers = facts.roster.callers(path).keys().copied().filter(|host| facts.truth.is_live(*host));
     let state_of = |host| (facts.roster.pool(host), facts.agents.at(host, path).map_or(TripState::Closed, trip_state));
-    let stands: BTreeSet<_> = callers.map(state_of).collect();
-    stands.iter().zip(stands.iter().skip(1)).all(|(a, b)| a.0 != b.0)
+    let states: BTreeSet<_> = callers.map(state_of).collect();
+    states.iter().zip(states.iter().skip(1)).all(|(a, b)| a.0 != b.0)
 }
 
 pub(super) fn trip_state(breaker: &BreakerState) -> TripState {
@@ -68,8 +68,8 @@ pub(super) struct Rest {
 
 impl Rest {
     pub(super) fn look(&mut self, facts: &Facts, at: Duration) {
-        let refuses = |host: usize| facts.agents.paths(host).any(|(_, place)| place.rejects());
-        if !is_done(facts) || facts.truth.live().any(refuses) {
+        let rejects = |host: usize| facts.agents.paths(host).any(|(_, breaker)| breaker.rejects());
+        if !is_done(facts) || facts.truth.live().any(rejects) {
             *self = Self::default();
             return;
         }
@@ -103,5 +103,5 @@ fn is_done(facts: &Facts) -> bool {
         })
 }
 
-/// How long all must be recovered with no refusals: longer than the first backoff interval.
+/// How long all must be recovered with no rejections: longer than the first backoff interval.
 pub const REST: Duration = Duration::from_secs(30);

@@ -1,8 +1,8 @@
-//! How fast news travels: from the first trip of the run until 99 % of the other live hosts have heard of it.
+//! Measures how fast news travels: the time from the run's first trip until 99 % of the other live hosts have heard of
+//! it.
 //!
-//! A trip is the start of an opening or of a lone breaker's Open. A host has heard of it once it has the tripping
-//! host's own failure digest. Only the first trip is measured, since later ones often come from hosts that had already
-//! heard.
+//! The trip may be a cluster trip or a local one. A host has heard of it once it has the tripping host's own failure
+//! digest. Only the first trip is measured, since later ones often come from hosts that had already heard.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -28,7 +28,7 @@ struct Trip {
     host: usize,
     node: String,
     service: String,
-    /// The opening it started, if it did.
+    /// The number of the cluster trip that the host started, or `None` for a local trip.
     number: Option<u64>,
     heard: BTreeSet<usize>,
     known: Option<Duration>,

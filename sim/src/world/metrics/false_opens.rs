@@ -1,5 +1,5 @@
-//! Counts false opens: refusals of more than a second although, for the three seconds before, the service was healthy
-//! and reachable and no failures were injected.
+//! Counts false opens. In a false open, a breaker rejects calls for more than a second although, for the three seconds
+//! before, the service was healthy and reachable and no failures were injected.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -16,7 +16,7 @@ use super::super::truth::{JudgedBy, Viewpoint, Window};
 #[derive(Default)]
 pub(super) struct FalseOpens {
     counted: u32,
-    /// Those that have not refused for long enough yet.
+    /// The unjustified trips that have not yet lasted long enough to count.
     pending: BTreeMap<(usize, PathId), Duration>,
 }
 
@@ -80,5 +80,5 @@ fn is_innocent(facts: &Facts, at: Duration, host: usize, path: PathId, breaker: 
 /// How long everything must have been healthy.
 const BEFORE: Duration = Duration::from_secs(3);
 
-/// A refusal no longer than this does little harm.
+/// A breaker that rejects calls for no longer than this does little harm.
 const REJECTED_MIN: Duration = Duration::from_secs(1);

@@ -1,8 +1,8 @@
-//! What the faults cost the callers, as one number by which any two guards can be compared.
+//! Computes what the faults cost the callers, as one number by which any two modes or policies can be compared.
 //!
 //! It covers the time from the first fault to the planned end of the run. A run that ends early serves its demand from
-//! then on, so the rest counts as served. Users' requests are demand too. They stand for the calls that applications make for
-//! them, because a request without a worker makes none.
+//! then on, so the rest counts as served. Users' requests are demand too. They represent the calls that applications
+//! make for them, because a request without a worker makes none.
 
 use super::super::facts::Facts;
 use super::recovery::{unsettled_bins, whole_bins};

@@ -1,9 +1,9 @@
-//! Measures outages: when one host noticed, when nearly all refused, and how many calls failed.
+//! Measures outages: when one host noticed, when nearly all rejected calls, and how many calls failed.
 //!
 //! A service that a partition hides is down for the hosts that are cut off. The metrics are those of the first
 //! `service_down`, or else of the first such partition. Services that go down in the same moment are one outage; it is
-//! over for the callers when the last of them is refused. A caller refuses a service when its agent refuses it at any
-//! level of the path, or limits it for overdue calls.
+//! over for the callers when they reject calls to the last of them. A caller counts as rejecting when its agent rejects
+//! calls at any level of the path, or limits the service for overdue calls.
 
 use std::time::Duration;
 
@@ -91,7 +91,7 @@ impl Outage {
         self.first().filter_map(|down| Some(down.first_trip?.saturating_sub(down.begun?))).min()
     }
 
-    /// Returns the time until nearly all hosts refused the last of the services.
+    /// Returns the time until nearly all hosts rejected calls to the last of the services.
     pub(super) fn all_protected(&self, roster: &Roster) -> Option<Duration> {
         let protected = |down: &DownService| down.protected.filter(|_| roster.is_enforced(down.service));
         let each = self.first().map(|down| Some(protected(down)?.saturating_sub(down.begun?)));
@@ -148,7 +148,7 @@ impl DownService {
         }
     }
 
-    /// Counts the failed calls made before nearly all hosts refused or the service came back.
+    /// Counts the failed calls made before nearly all hosts rejected calls or the service came back.
     fn doomed(&self, facts: &Facts, now: Duration) -> Option<usize> {
         let from = self.begun?;
         let ended = facts.truth.faults().nth(self.fault).and_then(|(.., ended)| ended).unwrap_or(now);

@@ -1,4 +1,4 @@
-//! How often services are pinged, in each group of hosts that hear each other, and for how long one goes without.
+//! Measures how often health checks run, and the longest gap between them, in each group of hosts that hear each other.
 //!
 //! A group formed by a partition counts from then on, and inherits earlier pings by any host. The first interval, in
 //! which agents find each other, is left out.
@@ -70,9 +70,9 @@ impl Pings {
             let last = self.last.get(path).copied().unwrap_or_default();
             for group in &groups {
                 let is_new = !self.groups.contains(group);
-                let place = self.last_in.entry((*path, group.clone())).or_insert(last);
-                *place = if is_new { (*place).max(last) } else { *place };
-                self.gap = self.gap.max(intervals(at.saturating_sub(*place)));
+                let last_in_group = self.last_in.entry((*path, group.clone())).or_insert(last);
+                *last_in_group = if is_new { (*last_in_group).max(last) } else { *last_in_group };
+                self.gap = self.gap.max(intervals(at.saturating_sub(*last_in_group)));
             }
         }
         self.groups = groups;

@@ -37,7 +37,7 @@ struct Side {
     failed: u64,
     rejected: u64,
     needless: f64,
-    /// When one of its breakers last changed between closed, open and an opening.
+    /// When one of its breakers last changed between closed, a local trip and a cluster trip.
     changed: Duration,
     /// That time, as of when all hosts came to agree.
     agreed: Duration,
@@ -117,9 +117,9 @@ impl Partition {
     fn follow_faults(&mut self, facts: &Facts, at: Duration) {
         let Some((_, begun, healed)) = facts.truth.faults().nth(self.fault) else { return };
         if begun != self.begun {
-            let refuses = |host: &usize| facts.agents.paths(*host).any(|(_, breaker)| breaker.rejects());
+            let rejects = |host: &usize| facts.agents.paths(*host).any(|(_, breaker)| breaker.rejects());
             for side in &mut self.sides {
-                side.first_trip = side.hosts.iter().any(refuses).then_some(at);
+                side.first_trip = side.hosts.iter().any(rejects).then_some(at);
             }
         }
         (self.begun, self.healed) = (begun, healed);

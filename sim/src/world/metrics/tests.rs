@@ -111,7 +111,7 @@ fn an_open_that_nothing_justified_is_counted_after_a_second() {
     assert_eq!(fixture.until(11_001).metric("false_opens"), Some(1.0));
     fixture.changes(0, "a", StateKind::HalfOpen).changes(0, "a", StateKind::Open).changes(0, "a", StateKind::Closed);
     fixture.changes(1, "a", StateKind::Open).until(12_001).changes(1, "a", StateKind::Closed);
-    assert_eq!(fixture.until(20_000).metric("false_opens"), Some(1.0), "the second one refused for a second only");
+    assert_eq!(fixture.until(20_000).metric("false_opens"), Some(1.0), "the second one was open for a second only");
 }
 
 #[test]

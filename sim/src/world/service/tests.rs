@@ -1,4 +1,4 @@
-//! The queue against what the theory of queues says of it, and its edges.
+//! Tests the service's queue against queueing theory, and in its edge cases.
 
 use super::*;
 use crate::plan::Warmup;

@@ -1,4 +1,4 @@
-//! Shows true and untrue views of scripted calls to the world.
+//! Tests how views are scored, by showing the world true and false views of scripted calls.
 
 use std::ops::Range;
 

@@ -1,4 +1,4 @@
-//! From words to requests and back.
+//! Tests that command lines parse into requests, and that printed requests parse again.
 
 use clap::CommandFactory;
 use proptest::prelude::*;

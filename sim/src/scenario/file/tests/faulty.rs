@@ -1,4 +1,4 @@
-//! Wrong files: each fault once.
+//! Tests invalid scenario files, with one case for each error.
 
 use super::{around, at_size, faults_of, read, wrong_fault};
 use crate::scenario::file::{Changes, File};

@@ -1,4 +1,4 @@
-//! Each limit: on it, and one step past.
+//! Tests each limit of a scenario at its boundary, and one step past it.
 
 use super::{around, at_size, faults_of, good, read};
 use crate::scenario::file::faults::FAULTS_MAX;

@@ -1,4 +1,4 @@
-//! What holds for any text: nothing panics.
+//! Property tests: no text makes the scenario reader panic.
 
 use proptest::prelude::*;
 

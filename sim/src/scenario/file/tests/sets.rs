@@ -1,4 +1,4 @@
-//! `--set`: other values by their path.
+//! Tests `--set`, which replaces a scenario's values by their path.
 
 use std::time::Duration;
 

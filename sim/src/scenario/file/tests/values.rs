@@ -1,4 +1,4 @@
-//! Good files mean what the documentation says.
+//! Tests that valid scenario files mean what the documentation says.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

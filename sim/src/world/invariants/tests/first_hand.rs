@@ -1,4 +1,4 @@
-//! S1 of a host's own calls: when good ones forbid an opening, and to the millisecond where they do not.
+//! Tests when a host's own successful calls forbid a cluster trip (S1), with the boundaries to the millisecond.
 
 use super::*;
 

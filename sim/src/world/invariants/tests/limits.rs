@@ -1,4 +1,4 @@
-//! S15, and limits as protection.
+//! Tests the check that a limit has a cause (S15), and that the metrics count a limit as protection.
 
 use breaker_agent::core::breaker::notice::Transition;
 use breaker_agent::core::reason::{Overload, Reason};

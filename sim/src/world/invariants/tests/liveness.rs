@@ -1,4 +1,4 @@
-//! What must hold once the faults have stopped.
+//! Tests the liveness invariants (L), which must hold once the faults have stopped.
 
 use super::*;
 
@@ -114,7 +114,7 @@ fn l2_a_reopening_takes_its_time_only_if_a_call_had_failed() {
     }
 }
 
-/// An opening that follows the one before at once, without a call that failed, is the echo of that one.
+/// A cluster trip that follows another at once, without a failed call, is only an echo of the first.
 #[test]
 fn l2_to_close_and_open_again_is_not_to_close() {
     for (apart, expected) in [(0, true), (11_000, false)] {
@@ -176,7 +176,7 @@ fn l5_hosts_on_their_way_to_one_number_have_the_time_they_need() {
     assert_eq!(fixture.until(15_000).broken(), [""; 0]);
 }
 
-/// One of ten restarts while the others are in an opening; what happens then is up to the test.
+/// Restarts one of ten hosts while the others are in a cluster trip. The test decides what happens next.
 fn restarted(then: impl Fn(&Fixture)) -> Vec<String> {
     let fixture = opened(10, vec![fault(5, 100, down())]);
     fixture
@@ -207,7 +207,8 @@ fn l6_good_calls_and_the_others_leaving_excuse_it() {
     assert_eq!(restarted(most_leave), [""; 0]);
 }
 
-/// One of ten is stopped for 30 s, while the others move on to another opening; when it follows, if ever.
+/// Pauses one of ten hosts for 30 s, while the others move on to another cluster trip. The argument says when the
+/// host follows them, if it does.
 fn stopped(follows_at: Option<u64>) -> Vec<String> {
     let fixture = opened(10, vec![fault(5, 100, down())]);
     fixture.fault(0, FaultEdge::Begins).lives(0, HostChange::Paused).until(40_000);

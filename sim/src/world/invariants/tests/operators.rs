@@ -1,4 +1,4 @@
-//! S14, S16, L10 and L11.
+//! Tests the checks of overrides and causes (S14 and L10), and of the agents' lists of peers (S16 and L11).
 
 use std::time::Duration;
 

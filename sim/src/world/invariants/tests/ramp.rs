@@ -1,4 +1,4 @@
-//! What must hold while services come back: on the ramp, and at the end of an opening.
+//! Tests the invariants that apply while a service recovers: on the ramp, and at the end of a cluster trip.
 
 use breaker_agent::core::policy::Rate;
 use breaker_agent::core::recovery::ramp::StepCause;

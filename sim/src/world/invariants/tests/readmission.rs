@@ -1,4 +1,6 @@
-//! L12. Ten hosts enter an opening at 10 s. Its bound is 2 s of Open, a wait of 5 s, five requests and the ramp.
+//! Tests the bound on how long a host rejects calls that would succeed (L12).
+//!
+//! Ten hosts enter a cluster trip at 10 s. The bound is 2 s of Open, a wait of 5 s, five requests and the ramp.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! What must hold at every event.
+//! Tests the safety invariants (S), which must hold at every event.
 
 use std::time::Duration;
 

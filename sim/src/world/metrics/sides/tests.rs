@@ -1,4 +1,4 @@
-//! A partition on the test bench, with known calls on each side.
+//! Tests the metrics of a partition, with known calls on each side.
 
 use breaker_agent::core::breaker::state::StateKind;
 
