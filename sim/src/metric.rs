@@ -237,7 +237,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_not_measured_or_is_no_number_is_not_kept() {
+    fn missing_or_nan_metric_fails_its_bound() {
         let said = ["false_opens was not measured, expected at most 0"];
         assert_eq!(unmet_of("false_opens", 0.0, "false_opens", None), said);
         assert_eq!(unmet_of("false_opens", 0.0, "probes", Some(0.0)), said);

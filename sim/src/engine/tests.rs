@@ -165,14 +165,14 @@ fn every_life_is_told_with_no_more_accepted_than_delivered() {
 }
 
 #[test]
-fn what_cannot_be_done_is_said_before_anything_is() {
+fn impossible_plan_fails_before_the_run_starts() {
     let pause = Fault { at: secs(1), lasts: Some(secs(1)), what: FaultKind::Pause { hosts: vec![0] } };
     let said = |plan: &Run| run(plan, &Recorder::hashing(), &mut |_| {}).unwrap_err().to_string();
     assert!(said(&plan(FabricKind::Turmoil, 2, vec![pause])).contains("memory fabric"));
 }
 
 #[test]
-fn what_only_a_bug_can_cause_is_a_violation() {
+fn counter_that_only_a_bug_raises_is_a_violation() {
     let scenario = plan(FabricKind::Memory, 2, Vec::new()).scenario;
     assert!(no_bugs(&BTreeMap::from([("seal_sent".to_owned(), 7)]), &scenario).held);
     let broken = no_bugs(&BTreeMap::from([("seal_forged".to_owned(), 7)]), &scenario);

@@ -121,7 +121,7 @@ fn software_that_fails_ends_or_panics_fails_the_step() {
 }
 
 #[test]
-fn places_have_addresses_of_their_own_that_are_the_same_on_both_fabrics() {
+fn endpoints_have_distinct_addresses_that_match_on_both_fabrics() {
     let addresses = KINDS.map(|kind| {
         let fabric = fabric(kind, 1..=3);
         let of_hosts = (0..3).map(|host| fabric.port(&Endpoint::Host(host)).gossip_address().to_string());
@@ -175,7 +175,7 @@ fn datagrams_take_as_long_as_the_link_and_none_is_lost() {
 }
 
 #[test]
-fn in_memory_datagrams_of_one_step_arrive_in_the_order_in_which_they_were_sent() {
+fn in_memory_datagrams_of_one_step_arrive_in_send_order() {
     let mut fabric = fabric(FabricKind::Memory, 2..=2);
     run_speaker(&mut fabric, 0, 2, millis(3));
     run_speaker(&mut fabric, 1, 2, millis(3));

@@ -36,7 +36,7 @@ fn a_fault_begins_and_ends_on_time_and_one_without_length_never_ends() {
 }
 
 #[test]
-fn who_crashes_is_asked_a_step_before_and_starts_again_when_said() {
+fn crash_reads_counters_first_and_restarts_on_time() {
     let crash = |restart_after: Option<u64>| {
         fault(30, None, FaultKind::Crash { hosts: vec![1, 2], restart_after: restart_after.map(secs) })
     };

@@ -34,7 +34,7 @@ fn open() -> FailureDigest {
 }
 
 #[test]
-fn who_takes_in_the_digest_of_the_host_that_tripped_first_knows() {
+fn host_is_informed_by_the_first_tripped_hosts_digest() {
     let news = News::default();
     assert!(!news.is_out());
     hears(&news, 1, 5, 0, open());

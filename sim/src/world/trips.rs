@@ -81,7 +81,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_a_policy_opened_is_told_apart_from_what_the_cluster_did() {
+    fn policy_trips_are_counted_apart_from_cluster_trips() {
         let fixture = Fixture::of(&run(3, &["pay"], Vec::new()));
         let change = |host, from, to, reason| {
             let changed = Transition { at: MonoTime::START, from, to, reason, retry_after: None };

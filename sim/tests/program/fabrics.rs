@@ -28,7 +28,7 @@ fn fnv_1a(text: &str) -> String {
 
 #[test]
 #[ignore = "needs an optimized build"]
-fn the_same_seed_gives_the_same_run_to_the_byte_on_both_fabrics_and_another_does_not() {
+fn seed_determines_the_trace_on_both_fabrics() {
     for fabric in ["memory", "turmoil"] {
         let words = format!("run spread --hosts 5 --fabric {fabric}");
         let (first, first_trace) = traced(&format!("{words} --seed 7"), &format!("{fabric}-first.trace"));

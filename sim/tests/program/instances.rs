@@ -38,7 +38,7 @@ fn calls(choose: &str, fault: &str) -> [u64; 3] {
 
 #[test]
 #[ignore = "needs an optimized build"]
-fn the_calls_of_a_dead_instance_go_to_all_others_or_to_the_first_backup() {
+fn dead_instances_calls_move_to_siblings_or_first_backup() {
     let [dead, second, third] = calls("on", "service_down: api/a");
     assert!(dead < 25 && second.min(third) > 100, "{dead} {second} {third}");
     let [dead, second, third] = calls("in_order", "service_down: api/a");
@@ -71,7 +71,7 @@ fn a_second_attempt_saves_a_hanging_call_and_its_loser_returns_the_worker() {
 }
 
 #[test]
-fn a_404_loses_its_request_without_failing_and_an_unused_backup_may_have_a_fault() {
+fn a_404_is_no_failure_and_unused_backups_may_have_faults() {
     let output = judged("1000%", "{at: 2s, not_found: api}");
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     let outcome: Value = serde_json::from_slice(&output.stdout).unwrap();

@@ -48,7 +48,7 @@ fn hashes(file: &str) -> Vec<(u64, String)> {
 
 #[test]
 #[ignore = "needs an optimized build"]
-fn a_sweep_cut_short_goes_on_where_it_was_and_ends_as_if_it_had_not_been() {
+fn interrupted_sweep_resumes_with_the_same_result() {
     let out = fresh("sweep.jsonl");
     let sweep = format!("sweep lone-host --seeds 1..4 {SHORT} --out {}", out.display());
     let page = printed(&sweep, 0);

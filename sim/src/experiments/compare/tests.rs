@@ -70,7 +70,7 @@ fn recovery_is_measured_against_the_oracle_with_the_same_seed() {
 }
 
 #[test]
-fn what_only_some_runs_had_is_marked() {
+fn metric_missing_from_some_runs_is_marked() {
     let compared = compared(4, &|request| {
         let recovered = (request.mode != Mode::Local || request.seed == 1).then_some(9.0);
         Ok(measured(request, &[("recovered_ms", recovered)]))

@@ -28,7 +28,7 @@ fn every_bait_is_a_good_request() {
 }
 
 #[test]
-fn a_mutant_is_caught_by_the_first_seed_that_shows_it_and_named_with_what_caught_it() {
+fn caught_mutant_is_reported_with_first_seed_and_invariant() {
     let hunted = hunted(&|request| {
         let shows = is_mutant(request) && request.seed >= 2;
         Ok(if shows { broken(request, "S2") } else { measured(request, &[]) })
@@ -64,7 +64,7 @@ fn a_mutant_that_no_seed_shows_has_survived_and_is_a_failure() {
 }
 
 #[test]
-fn what_fails_with_the_guard_on_too_proves_nothing() {
+fn failure_with_the_rule_on_does_not_catch_a_mutant() {
     let hunted = hunted(&|request| Ok(broken(request, "L2")));
     assert!(!hunted.is_good());
     let page = hunted.to_string();

@@ -60,7 +60,7 @@ fn a_failure_is_shown_with_the_command_that_replays_it() {
 }
 
 #[test]
-fn a_fault_that_did_not_bite_or_a_bound_that_was_not_kept_fails_a_run() {
+fn ineffective_fault_or_unmet_bound_fails_a_run() {
     let fault = crate::outcome::FaultOutcome { fault: "loss".to_owned(), ..Default::default() };
     let toothless = |request: &Request| Ok(Outcome { faults: vec![fault.clone()], ..measured(request, &[]) });
     assert!(!swept(sweep(1), &toothless).is_good());
@@ -94,7 +94,7 @@ fn two_runs_of_one_seed_that_differ_are_a_failure() {
 }
 
 #[test]
-fn what_is_remembered_is_not_run_again_and_counts_the_same() {
+fn journaled_runs_count_without_running_again() {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("sweep.jsonl");
     let mut journal = Journal::open(&path, Existing::Refuse, &sweep(5).requests).unwrap();

@@ -63,7 +63,7 @@ fn the_longest_datagram_passes_and_one_byte_more_is_refused() {
 }
 
 #[test]
-fn a_queue_takes_as_many_as_it_holds_and_one_more_is_lost_and_counted() {
+fn full_queue_drops_and_counts_a_datagram() {
     let mut fabric = fabric();
     let (left, right) = ports(&fabric);
     let (from, to) = (left.bind_gossip().unwrap(), right.bind_gossip().unwrap());
@@ -122,7 +122,7 @@ fn nobody_is_reached_at_a_strange_address_or_on_the_other_plane() {
 }
 
 #[test]
-fn the_last_datagrams_of_a_life_are_replayed_to_the_next_and_are_not_genuine_there() {
+fn datagrams_replayed_to_the_next_incarnation_are_not_genuine() {
     let mut fabric = fabric();
     let (left, right) = ports(&fabric);
     let (from, first) = (left.bind_gossip().unwrap(), right.bind_gossip().unwrap());
@@ -159,7 +159,7 @@ fn a_datagram_that_comes_twice_is_one() {
 }
 
 #[test]
-fn dead_gossip_fails_to_send_and_to_receive_also_for_who_waits_and_calls_go_on() {
+fn dead_gossip_fails_sends_and_receives_but_not_calls() {
     let mut fabric = fabric();
     let (left, right) = ports(&fabric);
     let (from, to) = (left.bind_gossip().unwrap(), right.bind_gossip().unwrap());
@@ -187,7 +187,7 @@ fn dead_gossip_fails_to_send_and_to_receive_also_for_who_waits_and_calls_go_on()
 }
 
 #[test]
-fn what_does_not_fit_into_the_buffer_is_cut_off() {
+fn datagram_longer_than_the_buffer_is_truncated() {
     let mut fabric = fabric();
     let (left, right) = ports(&fabric);
     let (from, to) = (left.bind_gossip().unwrap(), right.bind_gossip().unwrap());
@@ -199,7 +199,7 @@ fn what_does_not_fit_into_the_buffer_is_cut_off() {
 }
 
 #[test]
-fn what_passed_is_added_and_taken_off_by_kind() {
+fn traffic_counters_add_and_subtract_by_kind() {
     let earlier = Traffic { sent: 1, sent_bytes: 20, lost: 3, received: 4, replayed: 5, overflowed: 6 };
     let later = Traffic { sent: 10, sent_bytes: 200, lost: 30, received: 40, replayed: 50, overflowed: 60 };
     assert_eq!(later.since(earlier).plus(earlier), later);

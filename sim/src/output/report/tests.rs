@@ -45,7 +45,7 @@ fn a_page_fits_in_80_columns_with_the_largest_numbers_there_can_be() {
 }
 
 #[test]
-fn what_held_is_one_line_and_what_did_not_is_said_in_full() {
+fn held_invariants_share_a_line_and_broken_ones_are_detailed() {
     let names = ["S1", "S2", "S3", "S5", "L1", "L2"];
     let mut invariants: Vec<_> = names.iter().map(|name| invariant(name, None)).collect();
     invariants.push(invariant("L3", Some("at 30.2 s: no probe")));
@@ -73,7 +73,7 @@ fn a_metric_that_was_not_measured_is_a_dash() {
 }
 
 #[test]
-fn what_a_policy_opened_stands_beside_what_the_cluster_did() {
+fn report_lists_policy_trips_and_cluster_trips() {
     let trip = |by, times| TripOutcome {
         service: "pay".to_owned(),
         by,

@@ -28,7 +28,7 @@ fn said(request: &Request) -> String {
 }
 
 #[test]
-fn every_built_in_scenario_is_read_at_its_own_size_and_with_10_to_100_hosts() {
+fn built_in_scenarios_load_with_default_and_10_to_100_hosts() {
     for built_in in BUILT_IN {
         for hosts in [None, Some(10), Some(11), Some(12), Some(33), Some(100)] {
             let asked = Request { hosts, ..request(built_in.name) };
@@ -120,7 +120,7 @@ fn turmoil_is_taken_where_it_can_do_it() {
 }
 
 #[test]
-fn what_turmoil_cannot_do_is_refused() {
+fn turmoil_refuses_large_clusters_and_pauses() {
     let on_turmoil =
         |scenario: &str, hosts| Request { hosts: Some(hosts), fabric: Some(FabricKind::Turmoil), ..request(scenario) };
     assert!(on_turmoil("outage", 50).run().is_ok());
@@ -133,7 +133,7 @@ fn what_turmoil_cannot_do_is_refused() {
 }
 
 #[test]
-fn guards_are_switched_by_name_and_change_nothing_else() {
+fn rules_are_switched_by_name_and_change_nothing_else() {
     let run = with(request("outage"), &["guards.quorum=off", "guards.silence=on"]).run().unwrap();
     assert_eq!(run.scenario.switches, RuleSwitches { quorum: false, ..RuleSwitches::ON });
     let whole = request("outage").run().unwrap().scenario;
@@ -145,7 +145,7 @@ fn guards_are_switched_by_name_and_change_nothing_else() {
 }
 
 #[test]
-fn what_is_set_reaches_the_run() {
+fn set_values_reach_the_run() {
     let run =
         with(request("outage"), &["services.payments.capacity=9/s", "agent.gossip.interval=200ms"]).run().unwrap();
     assert_eq!(run.scenario.services["payments"].capacity, 9.0);
@@ -168,7 +168,7 @@ fn files_that_cannot_be_read_are_said() {
 
 /// A policy stands in one of two places, and the modes change it in either.
 #[test]
-fn a_mode_changes_how_calls_come_back_wherever_the_policy_stands() {
+fn mode_changes_recovery_wherever_the_policy_is_written() {
     let ramp = |sets: &[&str]| {
         let request = Request { mode: Mode::Local, ..with(request("outage"), sets) };
         let policy = request.run().unwrap().scenario.agent.policy_of(&ServiceName::parse("payments").unwrap());

@@ -80,7 +80,7 @@ fn calls_the_scenario_itself_made_to_fail_are_doomed_too() {
 }
 
 #[test]
-fn hosts_that_do_not_run_need_not_refuse() {
+fn crashed_hosts_need_not_reject_calls() {
     let fixture = outage();
     fixture.until(10_100).lives(9, HostChange::Crashed);
     (0..9).for_each(|host| {
@@ -153,7 +153,7 @@ fn trouble_of_others_is_no_reason() {
 }
 
 #[test]
-fn hosts_agree_when_all_are_in_one_opening_or_all_in_none() {
+fn hosts_agree_when_all_share_one_cluster_trip_or_none() {
     let fixture = outage();
     (0..9).for_each(|host| {
         fixture.enters(host, "a", started(1));
@@ -291,7 +291,7 @@ fn goodput_of_a_brownout_is_the_share_of_the_possible() {
 }
 
 #[test]
-fn what_the_network_counted_is_told_where_there_is_gossip() {
+fn network_metrics_are_reported_only_with_gossip() {
     let network = NetworkFacts {
         gossip_bytes_per_host_s: 25_000.0,
         digest_bytes_max: 70,

@@ -167,7 +167,7 @@ fn without_any_capacity_calls_wait_until_there_is_some() {
 }
 
 #[test]
-fn what_travels_comes_back_as_it_was_and_garbage_is_nothing() {
+fn messages_round_trip_and_garbage_is_ignored() {
     for verdict in [
         Verdict::Good,
         Verdict::Error,

@@ -119,7 +119,7 @@ fn a_sweep_is_all_seeds_of_a_scenario_or_of_all() {
 }
 
 #[test]
-fn what_is_out_of_range_or_unknown_is_refused_with_what_was_expected() {
+fn invalid_argument_is_refused_with_the_expected_values() {
     for (line, expected) in [
         ("run outage --hosts 0", "expected 1 to 1000 hosts"),
         ("run outage --hosts 1001", "expected 1 to 1000 hosts"),

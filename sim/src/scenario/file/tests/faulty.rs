@@ -14,7 +14,7 @@ test.yaml:10:10: faults.0.at: expected a duration such as 30s, up to 24h, got 's
 }
 
 #[test]
-fn what_is_no_yaml_is_said_with_its_line() {
+fn invalid_yaml_is_reported_with_its_line() {
     let said = read("name: test\nduration: [60s\n").unwrap_err();
     assert!(said.starts_with("test.yaml:") && said.contains("expected YAML"), "{said}");
     assert_eq!(faults_of("just words"), ["expected a map of keys and values, got 'just words'"]);
@@ -43,7 +43,7 @@ fn all_faults_are_listed_in_the_order_of_the_file() {
 }
 
 #[test]
-fn what_must_be_written_is_asked_for() {
+fn missing_repeated_and_conflicting_keys_are_reported() {
     let expected = ["expected the key duration", "expected the key hosts or zones", "expected the key name"];
     assert_eq!(faults_of("link: {loss: 1%}\n"), expected);
     assert_eq!(faults_of("duration: 1s\nhosts: 1\nname: a\nname: b\n"), ["name: written twice (first in line 3)"]);
@@ -141,7 +141,7 @@ fn a_fault_has_a_time_and_exactly_one_kind() {
 }
 
 #[test]
-fn for_is_refused_where_it_has_no_sense_and_asked_for_where_it_must_be() {
+fn fault_duration_is_refused_or_required_by_kind() {
     let crash = "faults.0.for: crash has no duration: set restart_after if the host restarts";
     assert_eq!(wrong_fault("at: 1s, for: 2s, crash: h1"), crash);
     let rolling = "faults.0.for: rolling_restart has no duration: it ends with the last host";

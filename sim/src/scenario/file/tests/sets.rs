@@ -78,7 +78,7 @@ fn wrong_paths_and_values_are_said_with_the_path() {
 }
 
 #[test]
-fn what_is_no_assignment_is_told_what_one_is() {
+fn malformed_set_reports_the_expected_form() {
     for wrong in ["", "=", "=3", "duration"] {
         let said = wrong.parse::<super::Set>().unwrap_err();
         assert!(said.contains("expected path=value such as services.payments.capacity=100/s"), "{said}");

@@ -84,7 +84,7 @@ expect: {overshoot: 1.4, collapse_seconds: 0, false_opens: 0, recovered_excess: 
 }
 
 #[test]
-fn what_is_left_out_has_a_default() {
+fn omitted_keys_have_defaults() {
     let scenario = good("name: a\nduration: 1s\nhosts: 1\nservices: {pay: {capacity: 1/s}}\n");
     assert_eq!(scenario.link, Link { latency_min: millis(1), latency_max: millis(3), loss: 0.0 });
     assert_eq!(scenario.agent, Config::default());

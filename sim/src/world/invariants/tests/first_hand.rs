@@ -28,7 +28,7 @@ fn s1_three_good_calls_of_its_own_keep_a_host_out_however_it_enters() {
 }
 
 #[test]
-fn s1_good_calls_count_from_when_the_agent_was_told_to_the_end_of_the_whole_buckets() {
+fn s1_successes_count_from_their_report_until_whole_buckets_end() {
     for (at, expected) in [(10_009, false), (10_010, true), (10_192, true), (10_193, false)] {
         let fixture = good_calls(3);
         fixture.until(at).enters(0, "a", started(1));
@@ -48,7 +48,7 @@ fn s1_a_failed_call_of_its_own_is_a_reason_until_it_is_forgotten() {
 }
 
 #[test]
-fn s1_what_a_host_saw_before_it_closed_or_started_is_forgotten() {
+fn s1_evidence_from_before_a_close_or_restart_is_forgotten() {
     for (since, expected) in [(9_770, true), (9_771, false)] {
         for closes in [true, false] {
             let fixture = fixture(10, vec![]);
@@ -95,7 +95,7 @@ fn s1_of_what_has_children_nothing_is_promised() {
 }
 
 #[test]
-fn s1_what_a_sick_host_sees_counts_nowhere() {
+fn s1_ignores_the_calls_of_a_sick_host() {
     for (outlier, expected) in [(true, false), (false, true)] {
         let fixture = good_calls(3);
         fixture.say(0, HostNotice::Outlier(true)).say(0, HostNotice::Outlier(outlier)).until(10_100).enters(

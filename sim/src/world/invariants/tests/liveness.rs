@@ -28,7 +28,7 @@ fn l1_an_outage_costs_few_calls() {
 }
 
 #[test]
-fn l1_an_outage_nobody_refuses_costs_too_many_in_the_end() {
+fn l1_outage_without_rejections_breaks_the_bound_on_failed_calls() {
     for (failed, expected) in [(60, false), (61, true)] {
         let fixture = dying(failed);
         fixture.until(20_000).fault(0, FaultEdge::Ends);
@@ -73,7 +73,7 @@ fn l1_leaves_it_to_a_scenario_that_says_itself_how_many_may_fail() {
 }
 
 #[test]
-fn l2_what_is_well_closes() {
+fn l2_breakers_of_a_healthy_service_must_close() {
     let fixture = opened(10, vec![fault(10, 20, down())]);
     fixture.fault(0, FaultEdge::Begins).until(20_000).fault(0, FaultEdge::Ends).until(30_000);
     assert_eq!(fixture.broken(), [""; 0]);
@@ -97,7 +97,7 @@ fn l2_nothing_is_asked_while_a_fault_is_in_force_or_nobody_calls() {
 }
 
 #[test]
-fn l2_a_reopening_takes_its_time_only_if_a_call_had_failed() {
+fn l2_repeated_trip_extends_the_bound_only_after_a_failure() {
     for (failed, expected) in [(1, false), (0, true)] {
         let fixture = opened(10, vec![]);
         for host in 1..10 {
@@ -190,7 +190,7 @@ fn restarted(then: impl Fn(&Fixture)) -> Vec<String> {
 }
 
 #[test]
-fn l6_who_restarts_adopts_where_most_are() {
+fn l6_restarted_host_must_adopt_the_majoritys_trip() {
     assert_eq!(restarted(|_| ()), ["L6"]);
     let adopts = |fixture: &Fixture| drop(fixture.until(14_000).enters(0, "a", adopted(1)).broken());
     assert_eq!(restarted(adopts), [""; 0]);
@@ -223,7 +223,7 @@ fn stopped(follows_at: Option<u64>) -> Vec<String> {
 }
 
 #[test]
-fn l7_who_was_stopped_takes_the_place_of_the_others() {
+fn l7_resumed_host_must_adopt_the_majoritys_trip() {
     assert_eq!(stopped(Some(43_500)), [""; 0]);
     assert_eq!(stopped(None), ["L7"]);
 }

@@ -31,7 +31,7 @@ fn shows(fixture: &Fixture, host: usize, state: State) -> &Fixture {
 }
 
 #[test]
-fn a_force_open_is_a_cause_only_while_it_lasts_and_if_it_was_not_refused() {
+fn force_open_is_a_cause_only_if_accepted_and_unexpired() {
     for (ms, reply, is_broken) in
         [(10_000, Reply::Accepted, false), (11_000, Reply::Accepted, true), (1_000, Reply::Rejected, true)]
     {

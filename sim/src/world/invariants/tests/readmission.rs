@@ -54,7 +54,7 @@ fn retry_after_binds_its_own_host_and_others_only_by_a_quorum() {
 }
 
 #[test]
-fn a_series_of_short_openings_without_own_failures_counts_as_one() {
+fn a_series_of_short_trips_without_own_failures_counts_as_one() {
     let fixture = opened(10, vec![]);
     let reopens = |number: u64| is_late(fixture.closes(0, "a").enters(0, "a", adopted(number)), number * 8);
     assert_eq!([2, 3, 4, 5].map(reopens), [false, false, false, true]);

@@ -9,14 +9,14 @@ use crate::world::NetworkFacts;
 use crate::world::ledger::Reported;
 
 #[test]
-fn s1_an_opening_needs_as_many_failing_hosts_as_it_says() {
+fn s1_cluster_trip_needs_its_quorum_of_failing_hosts() {
     let fixture = fixture(10, vec![]);
     fixture.until(80_000).call(0, "a", AttemptOutcome::Failed).until(81_000).enters(0, "a", started(1));
     assert!(breaks(&fixture, "S1"));
 }
 
 #[test]
-fn s1_failures_count_for_the_span_the_three_quarters_it_is_heard_late_and_three_seconds() {
+fn s1_failures_count_for_the_span_plus_reporting_delays() {
     for (at, expected) in [(13_448, false), (13_449, true)] {
         let fixture = fixture(10, vec![]);
         fixture.until(10_000).call(0, "a", AttemptOutcome::Failed).call(1, "a", AttemptOutcome::Failed).until(at);
@@ -26,7 +26,7 @@ fn s1_failures_count_for_the_span_the_three_quarters_it_is_heard_late_and_three_
 }
 
 #[test]
-fn s1_who_stands_open_by_itself_is_failing_and_who_joined_is_not() {
+fn s1_local_trip_counts_as_failing_and_adopted_trip_does_not() {
     for joined in [false, true] {
         let fixture = fixture(10, vec![]);
         fixture.until(10_000);
@@ -208,7 +208,7 @@ fn s12_a_number_others_are_in_may_be_entered_late() {
 }
 
 #[test]
-fn s13_alerts_and_writes_keep_to_their_budgets_and_at_rest_there_are_no_alerts() {
+fn s13_bounds_alerts_and_writes_and_forbids_idle_alerts() {
     // Alerts and values by the end of the first, the tenth and the eleventh second.
     for (fails, alerts, values, expected) in [
         (1, [600, 3_300, 3_600], [8, 44, 48], true),
@@ -233,7 +233,7 @@ fn s13_alerts_and_writes_keep_to_their_budgets_and_at_rest_there_are_no_alerts()
 }
 
 #[test]
-fn l9_alone_there_are_no_openings() {
+fn l9_lone_host_has_no_cluster_trips() {
     let step = Notice::Cluster(ClusterNotice::Left { number: 1, reason: Reason::ProbeFailed });
     let off = Run { mode: Mode::Local, ..run(5, &["a"], vec![]) };
     let mut one_caller = run(5, &["a"], vec![]);
