@@ -1,5 +1,5 @@
 //! What one decision of the core costs: acquire and report on a Closed breaker, alone and among 10,000 services, and a
-//! refusal in Open.
+//! rejection in Open.
 //!
 //! Targets: 100 ns for acquire and report with one service, less than twice that with 10,000. The clock steps a little
 //! with every call, so that windows roll as they do in production. Before the timings it prints how many bytes the

@@ -92,7 +92,7 @@ pub struct Config {
 pub enum UnknownServices {
     /// They have the defaults.
     Admit,
-    /// They are refused, but for those that match a pattern or are below a listed one.
+    /// They are rejected, except for those that match a pattern or are below a listed one.
     Refuse,
 }
 
@@ -243,7 +243,7 @@ impl Config {
         Some(Self { services: self.services.tuned(service, &Found::top(&node))?, ..self.clone() })
     }
 
-    /// What to do instead of a refused call of a service.
+    /// What to do when a call to a service is rejected.
     pub fn fallback_for(&self, service: &ServiceName) -> Option<&Fallback> {
         self.services.effective(service).fallback.as_ref()
     }

@@ -61,7 +61,7 @@ pub struct Seams<L> {
     pub identity: Identity,
     /// Started together with the agent.
     pub clock: Clock,
-    /// The safeguards of the cluster's judgement. All are on, except in simulations that prove one is needed.
+    /// The switches of the core's internal rules. All are on, except in simulations that prove a rule is needed.
     pub switches: RuleSwitches,
     pub observer: Option<Observer>,
     /// Shared memory with the agent's decisions. Without it, clients ask before each call.

@@ -129,7 +129,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_finds_the_buffer_full_is_counted() {
+    async fn datagrams_dropped_by_a_full_buffer_are_counted() {
         let (a, b) = (bound().await, bound().await);
         let to = b.local_addr().unwrap();
         assert_eq!(b.overflowed(), 0);

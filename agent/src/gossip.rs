@@ -385,9 +385,9 @@ const INTERVAL_MIN: Duration = Duration::from_millis(10);
 /// restart costs peers an entry for ten minutes, so a short pause causes none.
 const TURNS_MISSED_MAX: u32 = 60;
 
-/// Peers contacted immediately when this host or a peer enters an opening. All hosts do so at the same time, so each
-/// learns of most others within two rounds. Joins are not pushed, so some would otherwise learn of the majority half a
-/// second late.
+/// Peers contacted immediately when this host or a peer enters a cluster trip. All hosts do so at the same time, so
+/// each learns of most others within two rounds. Joins are not pushed, so some would otherwise learn of the majority
+/// half a second late.
 const URGENT_FAN_OUT: usize = 3;
 
 /// Peers that get our goodbye directly; they relay it.

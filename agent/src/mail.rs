@@ -374,7 +374,7 @@ pub const MAILBOX_MAX: usize = 2_048;
 /// and a full batch keeps the driver busy for well under a millisecond.
 pub const IN_FLIGHT_MAX: usize = 1_024;
 
-/// Most batches of events that wait for one watcher. While its outbox has no more than [`IN_FLIGHT_MAX`] places left
+/// Most batches of events that wait for one watcher. While its outbox has no more than [`IN_FLIGHT_MAX`] slots left,
 /// the driver drops events for it, and counts them for `Event::Missed`.
 pub const EVENTS_MAX: usize = 256;
 

@@ -37,7 +37,7 @@ pub struct Page {
     /// stops during suspend and the agent's does not.
     epoch: u64,
     next_beat: MonoTime,
-    /// The slots of the services that may refuse calls, with or without a slot.
+    /// The slots of the services that may reject calls, including slots that do not fit in the page.
     restricted: BTreeSet<SlotId>,
     /// Whether the configuration limits calls in flight, which also applies to services that are not tracked yet.
     has_caps: bool,
@@ -82,7 +82,7 @@ impl Page {
         Arc::clone(&self.memory)
     }
 
-    /// Writes a slot's decision, and until when calls are refused. The page assigns the generation, which changes with
+    /// Writes a slot's decision, and until when calls are rejected. The page assigns the generation, which changes with
     /// the state or the tenant.
     pub fn write(&mut self, slot: SlotId, decision: &Decision, purpose: Purpose, until: Option<MonoTime>) {
         let Some(index) = index(slot) else { return };
@@ -96,7 +96,7 @@ impl Page {
         write_slot([self.at(index), self.at(index + 1)], word, until);
     }
 
-    /// Records whether a service may refuse calls.
+    /// Records whether a service may reject calls.
     pub fn set_restricted(&mut self, slot: SlotId, is_restricted: bool) {
         if is_restricted {
             self.restricted.insert(slot);

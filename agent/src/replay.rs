@@ -70,7 +70,7 @@ pub struct Replay<'a> {
     registry: Registry,
     rng: StdRng,
     now: MonoTime,
-    /// The permit acquired under each token; `None` if it was refused.
+    /// The permit acquired under each token; `None` if it was rejected.
     tokens: BTreeMap<String, Option<PermitId>>,
 }
 
@@ -104,7 +104,7 @@ impl<'a> Replay<'a> {
         }
     }
 
-    /// Acquires at `now`, which must not go backwards. Returns `None` if refused, otherwise the call's permit, if any.
+    /// Acquires at `now`, which must not go backwards. Returns `None` if rejected, otherwise the call's permit, if any.
     pub(crate) fn begin(&mut self, now: MonoTime) -> Option<Option<PermitId>> {
         self.now = now;
         // A connection keeps its permit beyond the lease, so that a call that hangs for a minute still counts.

@@ -348,8 +348,8 @@ impl Seal {
         let number = self.message.wrapping_add(1);
         self.message = number;
         let count = u8::try_from(parts.len()).expect("invariant: MESSAGE_MAX is at most 64 parts");
-        let places = (0..count).map(|index| PartNumber { message: number, index, count });
-        places
+        let part_numbers = (0..count).map(|index| PartNumber { message: number, index, count });
+        part_numbers
             .zip(parts)
             .map(|(part_number, bytes)| self.close(to, receiver, Body::Part { plane, part_number, bytes }, rng))
             .collect()

@@ -1,4 +1,4 @@
-//! A closed call and a refused one, through each breaker: asking, a call that does nothing, and saying how it went.
+//! A closed call and a rejected one, through each breaker: asking, a call that does nothing, and saying how it went.
 
 use std::borrow::Cow;
 use std::convert::Infallible;

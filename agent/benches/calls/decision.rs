@@ -1,4 +1,4 @@
-//! From the agent's decision to the refusal of a client that calls all the time.
+//! From the agent's decision to the first rejected call of a client that calls all the time.
 //!
 //! The decision is an override. Timing starts before it is sent, so it includes a round trip to the agent, which is
 //! also measured alone. The caller has its own core, and the agent shares its core with no busy thread. Otherwise the
@@ -36,26 +36,26 @@ fn measure(socket: &Path, callers: usize) -> Vec<Row> {
     let (client, operator) = runtime.block_on(async { (crate::client(socket), crate::client(socket)) });
     runtime.block_on(crate::by_page(&client, "decided"));
     let start = Instant::now();
-    // When the caller's result last changed, and in the lowest bit whether it is refused.
+    // When the caller's result last changed, and in the lowest bit whether it is rejected.
     let changed = Arc::new(AtomicU64::new(0));
     let caller = {
         let (service, changed) = (client.service("decided"), Arc::clone(&changed));
         std::thread::spawn(move || {
             servers::stay_on(callers);
             let calls = async {
-                let mut was_refused = false;
+                let mut was_rejected = false;
                 loop {
-                    let is_refused = match service.acquire().await {
+                    let is_rejected = match service.acquire().await {
                         Ok(permit) => {
                             permit.success();
                             false
                         }
                         Err(_) => true,
                     };
-                    if is_refused != was_refused {
-                        was_refused = is_refused;
+                    if is_rejected != was_rejected {
+                        was_rejected = is_rejected;
                         let now = start.elapsed().as_nanos() as u64;
-                        if changed.swap(now << 1 | u64::from(is_refused), SeqCst) == OVER {
+                        if changed.swap(now << 1 | u64::from(is_rejected), SeqCst) == OVER {
                             return;
                         }
                     }
@@ -68,9 +68,9 @@ fn measure(socket: &Path, callers: usize) -> Vec<Row> {
         let word = Operation { service: "decided".into(), action, lasting: None, reason: None };
         runtime.block_on(operator.operate(word)).expect("this process is the agent's user");
     };
-    let wait_for = |refused: u64| loop {
+    let wait_for = |rejected: u64| loop {
         let last = changed.load(SeqCst);
-        if last & 1 == refused {
+        if last & 1 == rejected {
             return last >> 1;
         }
         std::thread::yield_now();
@@ -95,7 +95,7 @@ fn measure(socket: &Path, callers: usize) -> Vec<Row> {
     ]
 }
 
-/// A sentinel with the refused bit clear: the caller stops at the next change.
+/// A sentinel with the rejected bit clear: the caller stops at the next change.
 const OVER: u64 = u64::MAX - 1;
 
 const ROUNDS: usize = 2_000;

@@ -36,7 +36,7 @@ pub struct NodeSettings {
 /// The socket it answers on.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SocketSettings {
-    /// Where; the caller finds a place where nothing is written.
+    /// The socket's path. If none is configured, the caller chooses a default.
     pub path: Sourced<Option<PathBuf>>,
     /// Its permissions; default 0660: its owner's and its group's applications may ask.
     pub mode: Sourced<SocketMode>,

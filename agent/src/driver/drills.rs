@@ -83,7 +83,7 @@ impl Driver {
         }
     }
 
-    /// Applies the drill to the answer to an acquire: the call may be delayed, failed or refused.
+    /// Applies the drill to the answer to an acquire: the call may be delayed, failed or rejected.
     pub(super) fn intercept(&mut self, now: MonoTime, asker: Asker<'_>, service: &str, response: Response) -> Response {
         let Response::Granted(granted @ Permit { id: Some(id), timeout_us, .. }) = response else { return response };
         let version = self.version(asker);
@@ -180,9 +180,9 @@ impl Driver {
                     if let Some(why) = aborted {
                         tracing::warn!(%service, why, "drill aborted");
                     }
-                    let DrillCounts { calls, failed, rejected: refused, opened, back } = seen;
+                    let DrillCounts { calls, failed, rejected, opened, back } = seen;
                     let (opened_ms, recovered_ms) = (opened.map(millis), back.map(millis));
-                    tracing::info!(%service, calls, failed, rejected = refused, opened_ms, recovered_ms, "drill finished");
+                    tracing::info!(%service, calls, failed, rejected, opened_ms, recovered_ms, "drill finished");
                     service
                 }
             };

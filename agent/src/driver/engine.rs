@@ -70,8 +70,8 @@ impl Engine {
             let text =
                 "permission denied: only root, the agent's own user and the group in socket.operators are operators";
             let is_trusting = self.config.socket.trust_other_containers.value;
-            let place = if is_trusting { "" } else { ", and only in the agent's own container" };
-            answers::failure(FailureCode::NotPermitted, format!("{text}{place}"))
+            let restriction = if is_trusting { "" } else { ", and only in the agent's own container" };
+            answers::failure(FailureCode::NotPermitted, format!("{text}{restriction}"))
         })
     }
 

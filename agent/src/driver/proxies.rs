@@ -48,7 +48,7 @@ impl Driver {
             }
             ProxyMail::Gates { answer } => drop(answer.send(local(naming, &handler.gates(now, proxy, events)))),
             ProxyMail::Calls(calls) => handler.take_proxied(now, proxy, all(calls)),
-            ProxyMail::Gated(refused) => handler.take_gated(now, proxy, &resolved(naming, refused)),
+            ProxyMail::Gated(rejected) => handler.take_gated(now, proxy, &resolved(naming, rejected)),
             ProxyMail::Rejected(errors) => handler.take_backend_errors(now, proxy, &resolved(naming, errors)),
             ProxyMail::Permitted(PermittedCall { permit, call, is_repeat }) => match observed(call) {
                 Some(call) if is_repeat => _ = handler.take_permitted(now, proxy, permit, &call),
@@ -176,12 +176,12 @@ impl Breakers for Driver {
         registry.learn_latency(&context, service, average, calls);
     }
 
-    fn record_demand(&mut self, now: MonoTime, proxy: ProxyId, service: &str, refused: u32) -> bool {
+    fn record_demand(&mut self, now: MonoTime, proxy: ProxyId, service: &str, rejected: u32) -> bool {
         let (registry, mut context) = self.engine.context_for(now, proxy.caller());
-        let is_admitted = registry.used(&mut context, service, 0, refused).is_ok();
+        let is_admitted = registry.used(&mut context, service, 0, rejected).is_ok();
         if is_admitted {
             let asker = Asker { uid: None, ..Asker::default() };
-            self.record_rejections(now, asker, service, refused, RejectedBy::Client);
+            self.record_rejections(now, asker, service, rejected, RejectedBy::Client);
         }
         is_admitted
     }

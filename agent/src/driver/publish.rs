@@ -133,7 +133,7 @@ const RECLAIM_CELLS: usize = 16_384;
 /// The publish interval while no state changes. Published counts can be this stale, and an idle agent wakes this often.
 pub(super) const PUBLISH_EVERY: Duration = Duration::from_secs(1);
 
-/// Most failure digests published. Services that refuse calls come first.
+/// Most failure digests published. Services that reject calls come first.
 pub(super) const DIGESTS_MAX: usize = 512;
 
 /// Most failure digests published for a drill.

@@ -1,15 +1,15 @@
 //! The alert plane: decides which news is pushed at once, relayed or suppressed.
 //!
-//! Alerts spread as a push epidemic. An *opening update* (a new opening or phase, or the trip of a host's own breaker)
+//! Alerts spread as a push epidemic. A *trip update* (a new cluster trip or phase, or the trip of a host's own breaker)
 //! goes to [`FAN_OUT`] peers and a report to [`FAN_OUT_REPORT`], most of them random. Each receiver relays it once.
 //! With links of 1 to 3 ms and 5 % loss, a fan-out of six reaches 99 % of a hundred hosts within 10 ms; three never
 //! reaches the last 6 %. Nothing is acknowledged or resent: the state plane repairs losses.
 //!
 //! Duplicates are detected by content. A report is news if it is the newest for its host and service. Once its host is
-//! in an opening, only a new opening, phase, probe claim or probe result is news. Only the first two joins are relayed,
-//! because a host whose own calls fail follows two others. A peer's report about a refused service is relayed until
-//! [`OPENING_SETTLES`] after an opening update. Our own failures are sent unless our newest failure digest is in the
-//! opening. So an outage causes traffic only until all hosts are convinced.
+//! in a cluster trip, only a new trip, phase, probe claim or probe result is news. Only the first two joins are
+//! relayed, because a host whose own calls fail follows two others. A peer's report about a tripped service is relayed
+//! until [`TRIP_SETTLES`] after a trip update. Our own failures are sent unless our newest failure digest is in the
+//! cluster trip. So an outage causes traffic only until all hosts are convinced.
 //!
 //! When hundreds of services fail at once, alerts beyond the budget go only to the listeners, which do not relay them.
 //! All hosts choose the same listeners, so a few hosts still have all the evidence and can judge.
@@ -17,7 +17,7 @@
 //! Probe claims and results have a lower priority than failures. The polls of a ramp are never relayed.
 //!
 //! The first alert is sent at once. Later ones are batched for a millisecond or two, and longer as the budget runs low.
-//! Opening updates queue only behind each other, so a report does not slow them down; with the budget spent, they wait
+//! Trip updates queue only behind each other, so a report does not slow them down; with the budget spent, they wait
 //! until it covers a fan-out. Each alert carries its age, and is dropped after waiting for [`WAIT_MAX`].
 //!
 //! This module does no I/O: `now` and the generator are arguments.
@@ -64,7 +64,7 @@ pub(super) struct Alerts {
     view: View,
     memory: SeenAlerts,
     queue: AlertQueue,
-    /// Services that are refused according to our own newest failure digests.
+    /// Services whose calls are rejected according to our own newest failure digests.
     rejected_here: BTreeSet<ServiceName>,
     datagrams: TokenBucket,
     lone: TokenBucket,
@@ -124,10 +124,10 @@ impl Alerts {
         }
     }
 
-    /// Records which services this host publishes as refused.
+    /// Records the services for which this host publishes that it rejects calls.
     pub(super) fn published(&mut self, published: &Published) {
-        let refused = published.digests.values().filter(|digest| is_rejected(digest));
-        self.rejected_here = refused.map(|digest| digest.service.clone()).collect();
+        let rejected = published.digests.values().filter(|digest| is_rejected(digest));
+        self.rejected_here = rejected.map(|digest| digest.service.clone()).collect();
     }
 
     /// Queues one of our own alerts, raised `waited` ago.
@@ -137,7 +137,7 @@ impl Alerts {
         }
         let Alert { urgency, digest } = alert;
         let service = digest.service.clone();
-        let was_refused = self.rejected_here.contains(&service);
+        let was_rejected = self.rejected_here.contains(&service);
         if is_rejected(&digest) {
             self.rejected_here.insert(service);
         } else {
@@ -148,7 +148,7 @@ impl Alerts {
         let news = self.memory.take(&peer_report, now);
         let is_reported = match urgency {
             Urgency::Trip => news.of_trip.is_some() || peer_report.digest.participation.is_none(),
-            Urgency::Failing | Urgency::Lone => !was_refused,
+            Urgency::Failing | Urgency::Lone => !was_rejected,
             Urgency::Poll => true,
         };
         if !is_reported {
@@ -264,8 +264,8 @@ impl Alerts {
         }
     }
 
-    /// Whether the service has been refused long enough for all hosts to have judged. Until then, any further report
-    /// may be the one that convinces a host.
+    /// Whether the service's calls have been rejected long enough for all hosts to have judged. Until then, any further
+    /// report may be the one that convinces a host.
     fn is_settled(&self, service: &ServiceName, now: MonoTime) -> bool {
         self.memory.rejected_at(service).is_some_and(|at| {
             let since = now.since(at);
@@ -335,14 +335,14 @@ impl Alerts {
     }
 }
 
-/// Whether the failure digest's host refuses calls because of an opening.
+/// Whether the failure digest's host rejects calls because of a cluster trip.
 fn is_rejected(digest: &FailureDigest) -> bool {
     digest.participation.is_some_and(|participation| participation.is_in())
 }
 
 impl BatchDeadlines {
     /// Sets the deadlines after a send: a millisecond or two, and longer as the budget runs low, so that each datagram
-    /// carries more. Opening updates wait for a whole fan-out's budget. Sent one datagram at a time, only the oldest of
+    /// carries more. Trip updates wait for a whole fan-out's budget. Sent one datagram at a time, only the oldest of
     /// them would get out.
     fn reschedule<R: Rng>(&mut self, left: SentBatch, now: MonoTime, rng: &mut R) {
         let half = (DATAGRAMS_BURST - KEPT_FOR_TRIPS) / 2;
@@ -366,20 +366,20 @@ const TO_SPARE: usize = 2;
 const GATHER_MIN: Duration = Duration::from_millis(1);
 const GATHER_TYPICAL: Duration = Duration::from_millis(2);
 
-/// The delay with the budget spent: the time to refill one fan-out of opening updates. A report needs less.
+/// The delay with the budget spent: the time to refill one fan-out of trip updates. A report needs less.
 const GATHER_MAX: Duration = Duration::from_millis(20);
 
-/// With the budget spent, opening updates use half of the refill. Otherwise hundreds of probes would starve the polls.
+/// With the budget spent, trip updates use half of the refill. Otherwise hundreds of probes would starve the polls.
 const GATHER_TRIPS_MAX: Duration = Duration::from_millis(40);
 
 /// Alerts delayed for longer, by a restart of gossip or a pause of the process, are dropped. Peers no longer count a
 /// host that was silent for this long, and the state plane has the current state.
 const WAIT_MAX: Duration = Duration::from_secs(3);
 
-/// Time after an opening update by which hosts have judged from a report. Later hosts follow the majority.
+/// Time after a trip update by which hosts have judged from a report. Later hosts follow the majority.
 const TRIP_SETTLES: Duration = Duration::from_millis(500);
 
-/// Time after an opening update during which the service counts as refused, even if this host has not joined.
+/// Time after a trip update during which the service's calls count as rejected, even if this host has not joined.
 const TRIP_FRESH: Duration = Duration::from_secs(2);
 
 #[cfg(test)]

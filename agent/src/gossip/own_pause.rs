@@ -105,7 +105,7 @@ mod tests {
     }
 
     #[test]
-    fn a_turn_as_late_as_allowed_is_nothing_and_after_a_later_one_what_comes_is_stale_for_a_moment() {
+    fn input_is_briefly_stale_after_a_late_turn() {
         let last = u64::try_from((super::super::TURN_MAX + AWAY_MIN).as_millis()).unwrap();
         let own_pause = OwnPause::new(Arc::default());
         assert_eq!(own_pause.turn(at(0)), InputAge::Fresh);

@@ -197,7 +197,7 @@ impl PeerTable {
         None
     }
 
-    /// Whether a pending change is urgent: a host that just entered an opening, an override, keys or a drill.
+    /// Whether a pending change is urgent: a host that just entered a cluster trip, an override, keys or a drill.
     pub(super) fn has_urgent_change(&self, now: MonoTime) -> bool {
         self.changed.iter().any(|(node, change)| match (change, self.peers.get(node)) {
             (PeerChange::Digest(service), Some(peer)) => {

@@ -104,7 +104,7 @@ pub(super) enum Write {
 }
 
 impl Write {
-    /// Whether peers should get it before the next turn: entry into an opening, an override, keys or a drill.
+    /// Whether peers should get it before the next turn: entry into a cluster trip, an override, keys or a drill.
     pub(super) fn is_urgent(&self) -> bool {
         match self {
             Self::Digest { digest, held } => is_entry(digest, *held),
@@ -336,14 +336,14 @@ impl DigestCounts {
     }
 }
 
-/// Whether a failure digest of this age shows that its host has just entered an opening.
+/// Whether a failure digest of this age shows that its host has just entered a cluster trip.
 pub(super) fn is_entry(digest: &FailureDigest, age: Duration) -> bool {
     digest.participation.is_some_and(|participation| {
         participation.phase == Phase::Open && participation.age.saturating_add(age) < ENTERED_WITHIN
     })
 }
 
-/// A host that has been in an opening for longer has already published that.
+/// A host that has been in a cluster trip for longer has already published that.
 const ENTERED_WITHIN: Duration = Duration::from_millis(500);
 
 /// Most writes in any second: five hundred hosts in trouble at once then make two thousand writes a second in all,

@@ -38,7 +38,7 @@ async fn three_agents_see_each_others_digests_zones_and_withdrawals() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn after_a_kill_and_a_restart_all_is_right_within_ten_intervals_and_the_old_state_is_gone() {
+async fn a_restart_replaces_the_old_state_within_ten_intervals() {
     let fabric = Fabric::default();
     let [a, mut b, mut c] = Agent::three(&fabric, Some(&key(1)));
     a.publish([digest("old", StateKind::Open, 20, 12)]);
@@ -72,7 +72,7 @@ async fn after_a_kill_and_a_restart_all_is_right_within_ten_intervals_and_the_ol
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_agent_that_shuts_down_is_seen_to_leave_and_one_that_is_killed_to_fall_silent() {
+async fn shutdown_is_seen_as_leaving_and_a_kill_as_silence() {
     let fabric = Fabric::default();
     let [mut a, b, mut c] = Agent::three(&fabric, Some(&key(1)));
     b.publish([digest("payments", StateKind::Open, 20, 12)]);
@@ -130,7 +130,7 @@ async fn errors_of_the_socket_are_counted_and_gossip_goes_on() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn of_two_agents_with_one_name_each_goes_above_the_other_at_most_three_times_a_minute() {
+async fn namesakes_outnumber_each_other_at_most_three_times_a_minute() {
     let fabric = Fabric::default();
     let [mut a, mut b, mut c] = Agent::three(&fabric, Some(&key(1)));
     b.until(|seen| seen.live(["a", "c"])).await;
@@ -187,7 +187,7 @@ async fn a_newcomer_catches_up_with_hundreds_of_digests_over_a_network_that_lose
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_was_recorded_changes_nothing_when_it_is_played_again_in_the_same_life_or_later_ones() {
+async fn replayed_datagrams_have_no_effect_in_any_incarnation() {
     let fabric = Fabric::default();
     fabric.record();
     let [a, mut b, mut c] = Agent::three(&fabric, Some(&key(1)));
@@ -247,7 +247,7 @@ async fn twenty_thousand_malformed_datagrams_leave_gossip_as_it_was() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_chitchat_does_not_understand_is_counted_and_hurts_nothing() {
+async fn unreadable_messages_are_counted_and_harmless() {
     let fabric = Fabric::default();
     let [mut a, _b, _c] = Agent::three(&fabric, Some(&key(1)));
     let insider = hostile::Insider::new(&fabric, key(1));
@@ -261,7 +261,7 @@ async fn what_chitchat_does_not_understand_is_counted_and_hurts_nothing() {
 
 /// Gossip never waits for the driver. A stalled driver gets the current state when it resumes.
 #[tokio::test(start_paused = true)]
-async fn a_driver_that_does_not_read_holds_nothing_up_and_misses_nothing_that_still_is_so() {
+async fn a_stalled_driver_blocks_nothing_and_gets_the_current_state() {
     let fabric = Fabric::default();
     let names = fabric::random_names(cluster::MAIL_MAX + 8, 3);
     let [a, mut b, mut c] = Agent::three(&fabric, Some(&key(1)));

@@ -4,7 +4,7 @@
 //! `auth_request`. The id of a permit travels in a header and returns with the outcome in the proxy's log.
 //!
 //! A proxy takes a server error for a broken agent: it forwards the call, and stops asking for a while. So a question
-//! that names no service is allowed. Envoy is refused with 429, and nginx with 403, the only refusal it understands.
+//! that names no service is allowed. A rejection is a 429 for Envoy, and a 403 for nginx, which understands no other.
 //!
 //! Envoy also checks each instance's health here, and reports outcomes (`proxies/envoy/log.rs`).
 
@@ -63,7 +63,7 @@ pub(super) async fn ask(
     admit(&context, asker, proxy, &headers, OutcomeReporting::Unknown).await
 }
 
-/// Answers Envoy's health check of an instance. Only its own state and weight count, because its parents refuse calls
+/// Answers Envoy's health check of an instance. Only its own state and weight count, because its parents reject calls
 /// before Envoy picks one. During probing and the ramp the answer is healthy, not degraded: Envoy sends a degraded
 /// instance nothing while most others are healthy, so it would never be probed.
 pub(super) async fn health(
@@ -154,7 +154,7 @@ impl Proxy {
         }
     }
 
-    /// Builds a refusal. It reveals nothing about the service, because the caller may be untrusted.
+    /// Builds a rejection. It reveals nothing about the service, because the caller may be untrusted.
     fn rejects(self, retry_after: Option<Duration>) -> Answer {
         let status = match self {
             Self::Envoy => StatusCode::TOO_MANY_REQUESTS,

@@ -20,9 +20,9 @@ pub enum ProxyMail {
     Gates { answer: oneshot::Sender<Gates> },
     /// The calls since the last report. Sent at every poll, even if empty.
     Calls(Vec<ProxiedCalls>),
-    /// How many calls nginx has refused at the gates since the last report.
+    /// How many calls nginx has rejected at the gates since the last report.
     Gated(BTreeMap<ServiceName, u32>),
-    /// How many errors each of HAProxy's backends has answered by itself. While it is restricted, these are refusals.
+    /// How many errors each of HAProxy's backends has answered by itself. While it is restricted, these are rejections.
     Rejected(BTreeMap<ServiceName, u32>),
     /// The changes in the calls that wait for a response.
     Waiting(BTreeMap<ServiceName, WaitingCalls>),

@@ -43,7 +43,7 @@ pub enum LogEntry {
     Passed(ProxiedCalls),
     /// The outcome of a call with a permit.
     Permitted(PermittedCall),
-    /// nginx has read a gate, and refused a call to this service if there is one.
+    /// nginx has read a gate, and rejected a call to this service if there is one.
     Gated(Option<ServiceName>),
     /// An attempt without a permit has waited a second or more for its response.
     Waiting(ServiceName, WaitingCalls),
@@ -132,8 +132,8 @@ impl ProxyLog {
             if !calls.is_empty() {
                 self.batches.insert(uid, Gathered::default());
             }
-            if let Some(refused) = gated {
-                self.send(uid, ProxyMail::Gated(refused)).await;
+            if let Some(rejected) = gated {
+                self.send(uid, ProxyMail::Gated(rejected)).await;
             }
             if !waiting.is_empty() {
                 self.send(uid, ProxyMail::Waiting(waiting)).await;
@@ -147,14 +147,14 @@ impl ProxyLog {
     }
 }
 
-/// Pending calls in order. Order matters because consecutive failures, and their instances, decide what is refused. So
+/// Pending calls in order. Order matters because consecutive failures, and their instances, decide what is rejected. So
 /// only calls between two failures are merged.
 #[derive(Debug, Default)]
 struct Gathered {
     calls: Vec<ProxiedCalls>,
     /// The index of the first call after the last failure.
     since_failure: usize,
-    /// Refused calls by service; `None` unless the proxy reads the gates.
+    /// Rejected calls by service; `None` unless the proxy reads the gates.
     gated: Option<BTreeMap<ServiceName, u32>>,
     waiting: BTreeMap<ServiceName, WaitingCalls>,
     delayed: BTreeMap<ServiceName, u32>,
@@ -191,9 +191,9 @@ impl Gathered {
         }
     }
 
-    fn add_gated(&mut self, refused: Option<ServiceName>) {
+    fn add_gated(&mut self, rejected: Option<ServiceName>) {
         let gated = self.gated.get_or_insert_default();
-        if let Some(service) = refused {
+        if let Some(service) = rejected {
             count(gated, service);
         }
     }
@@ -212,7 +212,7 @@ fn rounded(us: u64) -> u64 {
     us >> lost << lost
 }
 
-/// The upstream to which nginx passes refused calls, and the file name of its only address, where nothing listens.
+/// The upstream to which nginx passes rejected calls, and the file name of its only address, where nothing listens.
 pub const REJECTION_UPSTREAM: &str = "breakerd_refused";
 
 /// Most users with a batch. One more has the batches sent early.
@@ -260,7 +260,7 @@ mod tests {
 
     /// Instances that fail alternately must not seem to fail alone, and scattered failures must not seem consecutive.
     #[test]
-    fn failures_stay_in_their_places() {
+    fn failures_keep_their_order() {
         let mut gathered = Gathered::default();
         let order = ["a", "a", "-a", "a", "-b", "-a", "-b", "a", "a"];
         for one in order {

@@ -1,7 +1,7 @@
 //! nginx: reads its log, and publishes the gates that it tests before each call.
 //!
 //! nginx sends each log line as a syslog datagram and never waits for the agent. `line` parses them. `gates` writes the
-//! files whose presence makes nginx refuse calls, and `responder` answers those.
+//! files whose presence makes nginx reject calls, and `responder` answers those.
 //!
 //! While a service is watched, the mirror logs each call's start, which takes a permit. If no line follows within three
 //! seconds, another probe may start. `$breaker_previous` carries a call that failed before its mirror ran.

@@ -1,8 +1,8 @@
 //! Which policy would have served best: recorded calls of a service, played against several.
 //!
-//! The record has every call's outcome, including calls that a breaker would have refused. So it shows which failures a
-//! policy would have spared and which good calls it would have refused. It cannot show whether the service would have
-//! recovered sooner under less load.
+//! The record has every call's outcome, including calls that a breaker would have rejected. So it shows which failures
+//! a policy would have spared and which good calls it would have rejected. It cannot show whether the service would
+//! have recovered sooner under less load.
 //!
 //! The present policy stays unless another is clearly better (`is_clearly_better`). "No breaker" is never the answer to
 //! an outage. For scattered failures it must be clearly better than the best policy, but without a configuration a tie

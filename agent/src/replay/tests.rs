@@ -145,7 +145,7 @@ fn max_wait_is_over_at_its_own_time() {
 
 /// One of 500 ms is over before the next line, and max_wait counts from then.
 #[test]
-fn what_operators_do_ends_at_its_own_time() {
+fn overrides_expire_on_time() {
     well(
         r#"{"at_ms": 0, "op": "force_open", "for_ms": 500, "expect_state": "forced_open"}
 {"at_ms": 499, "op": "ask", "expect_allowed": false, "expect_retry_after_ms": 1}
@@ -194,7 +194,7 @@ fn a_service_that_is_not_admitted_has_no_replay() {
 }
 
 #[test]
-fn what_is_expected_and_not_found_is_said() {
+fn unmet_expectations_are_reported() {
     let at_zero = |rest: &str| format!(r#"{{"at_ms": 0, "op": "ok", {rest}}}"#);
     for (expectation, said) in [
         (r#""expect_state": "open""#, r#"expected state "open", got "closed""#),

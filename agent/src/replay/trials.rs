@@ -15,11 +15,11 @@ use crate::core::policy::{Policy, PolicyResolver, Rate, ResolvedPolicy};
 use crate::core::services::Service;
 use crate::core::time::MonoTime;
 
-/// The policies of a configuration, with every service admitted and every refusal enforced.
+/// The policies of a configuration, with every service admitted and every rejection enforced.
 pub(super) struct Enforced<'a>(pub(super) &'a Config);
 
 impl<'a> Replay<'a> {
-    /// A breaker that enforces every refusal, so that a policy in shadow mode shows what it would do.
+    /// A breaker that enforces every rejection, so that a policy in shadow mode shows what it would do.
     pub(crate) fn enforcing(config: &'a Config, service: &ServiceName) -> Self {
         Self { enforces_all: true, ..Self::start(config, service, 0) }
     }
@@ -35,7 +35,7 @@ impl<'a> Replay<'a> {
         }
     }
 
-    /// Adds refused calls, which brings the next early probe forward by as many calls.
+    /// Adds rejected calls, which brings the next early probe forward by as many calls.
     pub(crate) fn add_rejected(&mut self, calls: u32) {
         let service = self.service.clone();
         self.with_context(|registry, context| registry.used(context, service.as_str(), 0, calls).ok());

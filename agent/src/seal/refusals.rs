@@ -98,7 +98,7 @@ mod tests {
     }
 
     #[test]
-    fn what_lasts_is_told_with_its_last_reason_until_it_is_over() {
+    fn lasting_refusals_are_reported_with_their_latest_reason() {
         let mut refusals = Refusals::default();
         refusals.note(address(1), Refusal::Unheard, at(0));
         refusals.note(address(2), Refusal::Unheard, at(0));
@@ -111,7 +111,7 @@ mod tests {
     }
 
     #[test]
-    fn a_flood_takes_the_places_there_are_and_gives_them_back() {
+    fn a_flood_fills_the_table_until_its_entries_expire() {
         let mut refusals = Refusals::default();
         for host in 0..=u8::MAX {
             refusals.note(address(host), Refusal::OtherSecret, at(0));

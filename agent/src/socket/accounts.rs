@@ -86,7 +86,7 @@ mod tests {
     }
 
     #[test]
-    fn a_number_needs_no_file_and_an_unknown_name_says_where_it_was_looked_for() {
+    fn numeric_ids_need_no_file_and_unknown_names_cite_it() {
         assert_eq!(user(&Principal::Id(7)).unwrap(), 7);
         let error = group(&Principal::Name("no-such-group".to_owned())).unwrap_err();
         assert_eq!(error.to_string(), "/etc/group has no \"no-such-group\"; create it, or use its numeric ID");

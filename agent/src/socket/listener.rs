@@ -123,13 +123,13 @@ impl UnixSocket {
         Self { path, own, listeners: [listener].into(), users: UidMap::known(), look, last_error: None }
     }
 
-    /// Binds the first of `places` that can be written, and listens. Call it within a tokio runtime.
+    /// Binds the first of `locations` that can be written, and listens. Call it within a tokio runtime.
     ///
     /// # Errors
     /// [`BindError`]. Only an unwritable location is skipped. A live agent or any other obstacle fails at once.
-    pub fn bind_first(places: &[ListenPath], access: Access) -> Result<Self, BindError> {
+    pub fn bind_first(locations: &[ListenPath], access: Access) -> Result<Self, BindError> {
         let mut tried = Vec::new();
-        for location in places {
+        for location in locations {
             match Self::bind(location, access) {
                 Err(error) if error.cannot_be_written() => tried.push(error),
                 other => {
@@ -146,7 +146,7 @@ impl UnixSocket {
         }
     }
 
-    /// Binds one place and listens. Call it within a tokio runtime.
+    /// Binds one location and listens. Call it within a tokio runtime.
     pub fn bind(location: &ListenPath, access: Access) -> Result<Self, BindError> {
         let claim = Claim::new(location)?;
         let (file, listener) = file::listen(&location.path, access)?;

@@ -66,7 +66,7 @@ mod tests {
     }
 
     #[test]
-    fn the_variable_of_our_own_leaves_no_other_place_and_its_directory_alone() {
+    fn the_socket_variable_gives_the_only_location_and_keeps_its_directory() {
         let given = Environment { socket: Some("/srv/b.sock".into()), ..environment() };
         assert_eq!(ListenPath::defaults(&given), [ListenPath::given("/srv/b.sock".into())]);
     }

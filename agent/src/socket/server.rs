@@ -68,9 +68,9 @@ impl Server {
         }
     }
 
-    fn admit<S: Stream>(&mut self, stream: S, uid: Option<u32>, places: usize) {
+    fn admit<S: Stream>(&mut self, stream: S, uid: Option<u32>, slots: usize) {
         self.links.counters.connections_accepted.one();
-        if self.sessions.len() >= places {
+        if self.sessions.len() >= slots {
             self.links.counters.connections_refused_full.one();
             return refuse(stream);
         }

@@ -221,12 +221,12 @@ fn listener(config: &Config, access: Access) -> Result<UnixSocket, Box<dyn Error
         }
         return Ok(UnixSocket::inherited(listener)?);
     }
-    let places = match &config.socket.path.value {
+    let locations = match &config.socket.path.value {
         Some(path) => vec![ListenPath::given(path.clone())],
         // The command line parser has already read `BREAKERD_SOCKET`.
         None => ListenPath::defaults(&Environment { socket: None, ..Environment::of_process() }),
     };
-    Ok(UnixSocket::bind_first(&places, access)?)
+    Ok(UnixSocket::bind_first(&locations, access)?)
 }
 
 /// Returns the members of `socket.operators`.

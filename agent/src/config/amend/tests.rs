@@ -45,7 +45,7 @@ fn the_settings_change_and_nothing_else_however_the_file_is_written() {
 }
 
 #[test]
-fn what_it_does_not_know_it_leaves_alone() {
+fn unsupported_yaml_syntax_is_refused() {
     let service = ServiceName::parse("pay").unwrap();
     for (text, why) in [
         ("services:\n  pay: *other\n", "pay uses an alias"),

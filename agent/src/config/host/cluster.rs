@@ -1,4 +1,4 @@
-//! Settings for cluster decisions: the authority of peers' evidence, the span judged, and the length of an opening.
+//! Settings for cluster decisions: the authority of peers' evidence, the span judged, and the length of a cluster trip.
 //!
 //! They apply to the whole agent and should match on all hosts, or hosts would disagree about the same evidence. Only
 //! `authority` can differ without harm to others. The cluster's name is `gossip.cluster`. Without gossip these settings
@@ -25,8 +25,8 @@ pub struct ClusterSettings {
     pub authority: Sourced<Authority>,
     /// The shortest span judged. Shorter opens sooner, with fewer failed calls, and also on a blip as short.
     pub sustained: Sourced<Sustained>,
-    /// How long an opening refuses before its first probe, half of it jitter. One probe at a time goes for the whole
-    /// cluster, so that a short one harms nobody.
+    /// How long a cluster trip rejects calls before its first probe; half of it is jitter. The whole cluster sends one
+    /// probe at a time, so a short timeout does no harm.
     pub recovery_timeout: Sourced<Duration>,
 }
 

@@ -1,4 +1,4 @@
-//! What an application does instead of a refused call, as its policy names it.
+//! A policy's `fallback`: what an application does when its call is rejected.
 //!
 //! Fallbacks are validated and shown here, and carried out by clients. Names and settings follow the usual five: a
 //! cached response, a default value, a degraded function, another service, or the feature turned off.
@@ -17,7 +17,7 @@ use crate::config::yaml::setting::{Count, Setting, Shown, texts};
 use crate::config::yaml::spelling::duration_text;
 use crate::config::yaml::tree::{Node, ScalarKind, Value};
 
-/// What to do instead of a refused call.
+/// What to do when a call is rejected.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Fallback {
     /// Give the last good answer.

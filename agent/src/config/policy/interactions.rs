@@ -92,8 +92,8 @@ impl Interactions<'_> {
 
     fn cluster_notes(&self, authority: Option<Authority>) -> [(Option<WrittenKey>, &'static str); 5] {
         let (layer, conditions) = (&self.layer, &self.policy.conditions);
-        let has_openings = authority == Some(Authority::Authoritative);
-        let is_pooled = has_openings || authority == Some(Authority::Accelerate);
+        let has_cluster_trips = authority == Some(Authority::Authoritative);
+        let is_pooled = has_cluster_trips || authority == Some(Authority::Accelerate);
         let default_threshold = Policy::default().conditions.failure_threshold;
         let is_raised = conditions.failure_threshold.is_none() || conditions.failure_threshold > default_threshold;
         let size = layer.window_size.as_ref().map(|written| written.value);
@@ -116,12 +116,12 @@ impl Interactions<'_> {
             ),
             (
                 self.most_specific(layer.wait_keys())
-                    .filter(|_| has_openings && layer.cluster_recovery_timeout.is_none()),
+                    .filter(|_| has_cluster_trips && layer.cluster_recovery_timeout.is_none()),
                 "does not set the wait after a cluster trip; circuit_breaker.cluster.recovery_timeout does",
             ),
             (
                 written_key(&layer.cluster_recovery_timeout, &["cluster", "recovery_timeout"])
-                    .filter(|_| !has_openings),
+                    .filter(|_| !has_cluster_trips),
                 "has no effect where gossip is off or cluster.authority is not authoritative",
             ),
         ]

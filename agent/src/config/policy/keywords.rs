@@ -16,7 +16,7 @@ use crate::config::yaml::setting::{FewCalls, ScalarSetting, Setting, Shown, Wron
 use crate::config::yaml::tree::{Scalar, ScalarKind, quoted};
 use crate::config::yaml::unit::{Between, millis};
 
-/// How long an opening is Open.
+/// How long a cluster trip stays Open.
 pub(crate) type ClusterRecoveryTimeout = Between<{ millis(RECOVERY_MIN) }, { millis(RECOVERY_MAX) }>;
 
 /// How long or how many calls a window is.
@@ -101,8 +101,8 @@ pub(crate) const BUCKET_MIN: Duration = Duration::from_millis(1);
 /// Most kinds in `exceptions` or `ignore`: the list is searched at every failure.
 pub(crate) const LISTED_KINDS_MAX: usize = 100;
 
-/// Shortest time in Open: below this the news of an opening would not be everywhere before it ends.
+/// Shortest time in Open: below this the news of a cluster trip would not be everywhere before it ends.
 pub const RECOVERY_MIN: Duration = Duration::from_millis(100);
 
-/// Longest time in Open. Refusing a service for more than an hour takes an operator's override.
+/// Longest time in Open. Rejecting a service's calls for more than an hour takes an operator's override.
 pub const RECOVERY_MAX: Duration = Duration::from_secs(60 * 60);

@@ -37,7 +37,7 @@ pub(crate) struct Written<T> {
     pub(crate) origin: Option<Origin>,
 }
 
-/// The place of a value and the layer it belongs to.
+/// The position of a value and the layer it belongs to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Origin {
     /// Its number in the configuration.
@@ -48,7 +48,7 @@ pub(crate) struct Origin {
 /// The path of a key below `circuit_breaker`.
 pub(crate) type KeyPath = &'static [&'static str];
 
-/// A key and the place where it is written.
+/// A key and the position where it is written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct WrittenKey {
     pub(crate) origin: Origin,

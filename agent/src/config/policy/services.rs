@@ -53,7 +53,7 @@ struct Tuned {
     effective: Effective,
 }
 
-/// One layer as it stands in the file.
+/// One layer as it is written in the file.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct NamedLayer {
     /// The service or pattern; `defaults` for the first.
@@ -67,7 +67,7 @@ pub(crate) struct Listed<'a> {
     /// The key of the layer's policy, for messages.
     key: String,
     name: String,
-    /// Where its name stands.
+    /// Where its name is written.
     position: Position,
     circuit_breaker: Option<Found<'a>>,
 }

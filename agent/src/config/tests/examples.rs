@@ -22,7 +22,7 @@ const EXAMPLE: &str = include_str!("../../../breakerd.example.yaml");
 const SECONDS: fn(u64) -> Duration = Duration::from_secs;
 
 #[test]
-fn the_first_document_loads_as_it_stands() {
+fn the_first_document_loads_unchanged() {
     let config = load(
         "circuit_breaker:
   failure_threshold: 5
@@ -47,7 +47,7 @@ fn the_first_document_loads_as_it_stands() {
 }
 
 #[test]
-fn the_second_document_loads_as_it_stands() {
+fn the_second_document_loads_unchanged() {
     let config = load(
         "circuit_breaker:
   sliding_window:

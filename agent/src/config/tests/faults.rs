@@ -219,7 +219,7 @@ fn malformed_names_and_patterns_are_refused() {
 }
 
 #[test]
-fn a_file_that_is_no_yaml_has_one_fault_with_its_place() {
+fn invalid_yaml_gives_one_fault_with_its_position() {
     assert_eq!(faults("a: [1"), ["breakerd.yaml:1:4: expected YAML: unclosed bracket '['"]);
     assert_eq!(faults("a: 1\n---\nb: 2"), ["breakerd.yaml:3:1: expected a single YAML document"]);
     assert_eq!(faults("node: !foo x"), ["breakerd.yaml:1:12: expected YAML: unsupported tag `!foo`"]);
@@ -256,7 +256,7 @@ fn gossip_beyond_loopback_needs_a_key_and_sense() {
 }
 
 #[test]
-fn what_flags_and_variables_say_is_checked_with_the_file() {
+fn flags_and_variables_are_validated_with_the_file() {
     let given = |text: &str, by| Some(Given { text: text.to_owned(), by });
     let errors = |overrides: &Overrides| match Config::default().apply(overrides) {
         Ok(_) => Vec::new(),
@@ -280,7 +280,7 @@ fn what_flags_and_variables_say_is_checked_with_the_file() {
 }
 
 #[test]
-fn what_the_host_says_only_fills_what_nobody_wrote() {
+fn host_defaults_fill_only_unset_values() {
     let host =
         Overrides { node_id: Some(Given { text: "host-1".to_owned(), by: GivenBy::Default }), ..Overrides::default() };
     let id = |config: Config| config.apply(&host).unwrap().node.id.value.unwrap().as_str().to_owned();
@@ -297,7 +297,7 @@ fn an_average_longer_than_any_call_counts_for_can_never_be_reached() {
 }
 
 #[test]
-fn what_the_cluster_judges_over_is_one_of_the_spans() {
+fn cluster_sustained_must_be_one_of_the_spans() {
     let spans = "16ms, 64ms, 256ms, 1024ms, 4096ms, 16384ms or 65536ms";
     for wrong in ["1s", "250ms", "1h"] {
         let expected = format!("breakerd.yaml:2:14: cluster.sustained: expected {spans}, got '{wrong}'");
@@ -351,7 +351,7 @@ fn durations_as_other_programs_write_them_are_answered_with_ours() {
 
 /// Each line is one that people write, with what the first message about it must say.
 #[test]
-fn what_only_looks_like_yaml_is_named_with_its_line() {
+fn yaml_lookalikes_are_reported_with_their_line() {
     let cases = [
         ("socket:\n  mode:0666\n", "2:3: socket: expected a plain space after 'mode:', got 'mode:0666'"),
         ("socket:\n  path:\u{a0}/run/b.sock\n", "2:3: socket: expected a plain space after 'path:'"),

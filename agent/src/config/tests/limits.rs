@@ -1,4 +1,4 @@
-//! Every limit: a value that stands on it, and one a step past; and files made to break the loader.
+//! Tests each limit with a value at it and one just beyond it, and files that are designed to break the loader.
 //!
 //! The noise is of four kinds, because random bytes alone are hardly ever YAML: bytes, characters that mean something
 //! to YAML, the example file with a piece replaced, and random words under every key. Whatever loads is also asked
@@ -121,7 +121,7 @@ fn ten_thousand_services_with_one_policy_cost_one_policy() {
 /// The largest file there can be with the policy of the project's first page, and the page of it.
 #[test]
 #[ignore = "needs an optimized build"]
-fn ten_thousand_services_with_a_policy_each_fit_and_so_does_what_is_shown_of_them() {
+fn ten_thousand_policies_load_and_round_trip_through_show() {
     let keys = "failure_threshold: 5, recovery_timeout: 10s, sliding_window: {size: 20, minimum_throughput: 10}, \
                   failure_criteria: {error_rate: 50%, slow_call_rate: 80%, slow_call_duration: 2s}";
     let each = |i| format!("  payments-{i}: {{circuit_breaker: {{{keys}}}}}\n");
@@ -181,7 +181,7 @@ fn exercise(bytes: &[u8]) {
 }
 
 #[test]
-fn the_page_of_a_service_that_is_refused_for_half_a_year_loads() {
+fn the_page_of_a_service_rejected_for_half_a_year_loads() {
     let config = load("circuit_breaker: {recovery_timeout: 200d}");
     let again = load(&config.show().to_string());
     assert_eq!(policy(&config, "any").backoff, policy(&again, "any").backoff);

@@ -39,7 +39,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_neither_is_refused_with_its_place() {
+    fn invalid_encoding_is_refused_with_its_position() {
         let error = decoded(b"node:\n  id: caf\xe9\n").unwrap_err();
         assert_eq!(error.position, Some(Position { line: 2, column: 10 }));
         assert!(error.text.contains("0xE9"), "{}", error.text);

@@ -89,7 +89,7 @@ impl std::error::Error for ConfigErrors {}
 pub struct Findings(Vec<ConfigError>);
 
 impl Findings {
-    /// Adds a fault of the key at a place.
+    /// Records a fault in `key`, at a position in the file.
     pub fn add(&mut self, position: Position, key: &str, what: impl fmt::Display) {
         let mut text: String = key.chars().take(KEY_SHOWN_MAX).flat_map(shown).collect();
         let end = if key.is_empty() { "" } else { ": " };

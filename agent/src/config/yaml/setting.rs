@@ -15,7 +15,7 @@ use super::lookalike::{found_in, misquoted};
 use super::section::{Found, Section};
 use super::tree::{Node, Scalar, ScalarKind, Value, quoted};
 
-/// A value that can stand under a key.
+/// A value that can be written under a key.
 pub(crate) trait Setting: Sized {
     /// Parses the value, reporting errors to `findings`.
     fn read(found: &Found<'_>, findings: &mut Findings) -> Option<Self>;
@@ -188,7 +188,7 @@ impl ScalarSetting for FilePath {
     }
 }
 
-/// The words of a list with where they stand.
+/// The words of a list with their positions.
 pub(crate) fn texts<'a>(
     found: &Found<'a>,
     max: usize,

@@ -95,7 +95,7 @@ impl ScalarSetting for Rate {
     }
 }
 
-/// What each opening's time is multiplied by, in thousandths.
+/// The factor by which the time in Open grows with each trip, in thousandths.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Multiplier(pub(crate) u32);
 

@@ -53,7 +53,7 @@ pub fn failure(code: FailureCode, text: String) -> Failure {
     Failure { code, text }
 }
 
-/// Builds a rejection. `opening` is the opening that the refusing service is in, if any.
+/// Builds a rejection. It includes the cluster trip that the rejecting service is in, if any.
 pub fn rejection(now: MonoTime, services: &Services, rejected: &Rejected) -> Rejection {
     let cluster_trip = services.cluster_trip_view(now, rejected.service.as_str());
     rejection_in(rejected, services.explain(rejected), cluster_trip.as_ref())

@@ -1,7 +1,7 @@
-//! Converts the core's evidence to protocol types: judgements, openings and their steps, and peers' reports.
+//! Converts the core's evidence to protocol types: judgements, cluster trips and their steps, and peers' reports.
 //!
-//! The numbers shown are those that the decision used, plus the probes of a peer that is in an opening. Only a service's
-//! list of peers is truncated to fit a frame, keeping the newest.
+//! The numbers shown are those that the decision used, plus the probes of a peer that is in a cluster trip. Only a
+//! service's list of peers is truncated to fit a frame, keeping the newest.
 
 use breaker_client::wire::{
     Authority as WireAuthority, ClusterStatus, DigestFlags, Entry as WireEntry, Event, Evidence, JudgementStatus,
@@ -32,7 +32,7 @@ pub(crate) fn cluster(view: &ClusterView) -> ClusterStatus {
     ClusterStatus { opening, judged: judgement(&view.judgement) }
 }
 
-/// Whose evidence a refusal rests on, given the service's state and its opening, if any.
+/// Whose evidence a rejection rests on, given the service's state and its cluster trip, if any.
 pub(crate) fn whose(state: StateKind, cluster_trip: Option<&ClusterTripView>) -> Evidence {
     match RejectionSource::of(state, cluster_trip) {
         RejectionSource::Own => Evidence::Own,
@@ -46,7 +46,7 @@ fn by_others(on_peer_reports: bool) -> Evidence {
     if on_peer_reports { Evidence::Hearsay } else { Evidence::Cluster }
 }
 
-/// Converts a step of an opening to an event for watchers. An extra probe has none until its verdict.
+/// Converts a step of a cluster trip to an event for watchers. An extra probe has none until its verdict.
 pub(crate) fn event(service: String, notice: &ClusterNotice) -> Option<Event> {
     let (number, step) = match notice {
         ClusterNotice::Entered { number, from, how, on_peer_reports, judged } => {

@@ -28,7 +28,7 @@ fn lived(rng: &mut StdRng) -> Vec<(u64, bool)> {
     calls
 }
 
-/// Runs the calls through an agent, which refuses some, and reconstructs them from its history.
+/// Runs the calls through an agent, which rejects some, and reconstructs them from its history.
 fn remembered(mut fixture: Fixture, calls: &[(u64, bool)]) -> Result<SyntheticCalls, NoAdvice> {
     play(&mut fixture, calls);
     SyntheticCalls::of(&service(), &fixture.history(), &[])
@@ -216,13 +216,13 @@ fn shadow_mode_gets_the_same_advice_as_enforcement() {
     let mut metrics_only = Fixture::new();
     let mut root = metrics_only.connect(Some(0));
     metrics_only.ask(&mut root, operate(S, WireAction::MetricsOnly));
-    let stands = [
+    let fixtures = [
         ("enforced", Fixture::new()),
         ("enforce: 0%", Fixture::with("circuit_breaker: {enforce: 0%}")),
         ("a long wait", Fixture::with("circuit_breaker: {enforce: 0%, recovery_timeout: 1m}")),
         ("metrics only", metrics_only),
     ];
-    for (mode, fixture) in stands {
+    for (mode, fixture) in fixtures {
         let known = remembered(fixture, &calls).unwrap();
         let evidence = known.evidence(&config("{enforce: 0%}"), None);
         assert!((45..=60).contains(&evidence.bad().failed), "{mode}: {:?}", evidence.bad());

@@ -33,7 +33,7 @@ impl Fixture {
 }
 
 #[test]
-fn a_service_that_is_slower_than_its_policy_says_is_warned_of_until_it_is_not() {
+fn latency_warning_lasts_while_the_policy_limit_is_exceeded() {
     let mut fixture = Fixture::with("circuit_breaker: {latency: {warn: {p50: 100ms}, critical: {p99: 2s}}}");
     let mut client = fixture.connect(Some(1));
     // It has always been so slow, and is no worse than usual.

@@ -24,7 +24,7 @@ fn a_batch_has_as_many_entries_as_allowed_and_not_one_more() {
 }
 
 #[test]
-fn a_batch_stands_for_as_many_calls_as_allowed_in_all_and_not_one_more() {
+fn a_batch_is_limited_in_its_total_of_calls() {
     let mut fixture = Fixture::new();
     let mut client = fixture.connect(None);
     let of = |service: &str, repeat| entry(service, CallReport::of(Outcome::Ignored), repeat);

@@ -41,7 +41,7 @@ fn a_cancelled_call_gives_its_permit_back_and_counts_nowhere() {
 }
 
 #[test]
-fn a_refusal_says_who_refuses_why_and_for_how_long() {
+fn a_rejection_gives_its_source_reason_and_duration() {
     let mut fixture = Fixture::new();
     let mut client = fixture.connect(None);
     fixture.trip(&mut client, S);
@@ -117,7 +117,7 @@ fn a_lost_connection_cancels_its_own_permits_and_no_others() {
 
 /// Its session may have handed over a last batch before it saw that it was given up.
 #[test]
-fn what_a_connection_asks_after_it_was_given_up_ends_with_it() {
+fn permits_of_an_abandoned_connection_end_with_it() {
     let mut fixture = Fixture::new();
     let mut watcher = fixture.connect(None);
     let mut given_up = fixture.connect(None);
@@ -249,7 +249,7 @@ fn a_late_outcome_is_dropped_and_said_to_be() {
 /// Only `payments/eu` is named. `payments` has a breaker above it, under the defaults of the file, but is no service
 /// that may be asked for: neither before it is tracked nor after.
 #[test]
-fn what_is_only_above_a_named_service_has_the_defaults_and_cannot_be_asked_for() {
+fn an_unlisted_parent_has_the_defaults_and_cannot_be_called() {
     let mut fixture = Fixture::with(
         "unknown_services: refuse\n\
          defaults: {circuit_breaker: {failure_threshold: 2}}\n\

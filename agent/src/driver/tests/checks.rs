@@ -39,7 +39,7 @@ impl Fixture {
 const SECOND: Duration = Duration::from_secs(1);
 
 #[test]
-fn a_dead_service_that_nobody_calls_is_refused_from_the_first_call_on() {
+fn an_idle_dead_service_rejects_its_first_call() {
     let mut fixture = Fixture::with(CHECKED);
     let mut client = fixture.connect(None);
     assert_eq!(fixture.pinged(SECOND * 60, true), 6);
@@ -84,7 +84,7 @@ fn a_good_ping_lets_real_calls_probe_at_once_and_closes_nothing() {
 }
 
 #[test]
-fn a_service_that_real_calls_find_well_is_not_refused_for_its_checks() {
+fn failed_checks_reject_nothing_while_real_calls_succeed() {
     let mut fixture = Fixture::with(CHECKED);
     let mut client = fixture.connect(None);
     for _ in 0..30 {
@@ -120,7 +120,7 @@ fn a_check_that_cannot_start_is_reported_and_retried_and_opens_nothing() {
 
 /// Two peers ping; this host has no check of the service and has never called it.
 #[test]
-fn what_peers_ping_is_known_to_a_host_without_the_check() {
+fn peer_health_checks_reach_a_host_without_the_check() {
     let mut fixture = Fixture::start("", GossipHealth::Running);
     let mut client = fixture.connect(None);
     let hosts = ["a", "b"].map(HostId::new);

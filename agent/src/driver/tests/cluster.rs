@@ -92,7 +92,7 @@ fn every_peer_report_is_observed_and_counted() {
 
 /// The override ends half a second before the peer's news arrives, and the driver is not woken in between.
 #[test]
-fn what_was_due_is_observed_before_what_the_mail_brings() {
+fn due_timers_are_observed_before_new_mail() {
     let mut fixture = Fixture::start("", GossipHealth::Running);
     let mut root = fixture.connect(Some(0));
     let (service, action) = (S.to_owned(), WireAction::Disable);
@@ -130,7 +130,7 @@ fn alerts_that_find_no_room_are_lost_and_counted() {
 }
 
 #[test]
-fn what_happens_to_the_host_is_observed_counted_and_published_soon() {
+fn host_notices_are_observed_counted_and_published_at_once() {
     let mut fixture = Fixture::new();
     let mut client = fixture.connect(None);
     fixture.pass(SECOND / 2);
@@ -150,7 +150,7 @@ fn what_happens_to_the_host_is_observed_counted_and_published_soon() {
 }
 
 #[test]
-fn the_steps_of_openings_are_observed_and_counted_by_what_they_are() {
+fn cluster_trip_steps_are_observed_and_counted_by_kind() {
     let mut fixture = Fixture::new();
     let mut client = fixture.connect(None);
     for how in [WayIn::Started, WayIn::Joined, WayIn::Adopted, WayIn::Adopted] {
@@ -166,7 +166,7 @@ fn the_steps_of_openings_are_observed_and_counted_by_what_they_are() {
 }
 
 #[test]
-fn watchers_are_told_every_step_of_an_opening_with_its_number_and_evidence() {
+fn watchers_get_each_cluster_trip_step_with_number_and_evidence() {
     let mut fixture = Fixture::new();
     let mut watcher = fixture.connect(None);
     fixture.ask(&mut watcher, Request::Watch);
@@ -190,7 +190,7 @@ fn watchers_are_told_every_step_of_an_opening_with_its_number_and_evidence() {
 
 /// Also where what the agent does with calls stays the same, as for a host that moves on to a higher number.
 #[test]
-fn a_change_of_place_is_published_at_once() {
+fn a_change_of_participation_is_published_at_once() {
     let mut fixture = Fixture::new();
     fixture.pass(SECOND / 2);
     notice(&mut fixture, entered(3, WayIn::Adopted));

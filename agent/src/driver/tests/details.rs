@@ -17,7 +17,7 @@ fn of(fixture: &mut Fixture, client: &mut Client, service: &str) -> ServiceDetai
 }
 
 #[test]
-fn a_name_that_nobody_called_and_no_policy_names_is_unknown_and_near_ones_are_told() {
+fn an_unknown_service_is_reported_with_similar_names() {
     let mut fixture = Fixture::with("services: {search: {circuit_breaker: {enforce: 0%}}, orders/*: {}}");
     let mut client = fixture.connect(Some(AGENT));
     fixture.acquire(&mut client, "payments");

@@ -82,7 +82,7 @@ fn new_counts_are_published_within_a_second() {
 
 /// A hundred calls a second, promised; then all fail, and under a quarter of a second's are good after 0.8 s.
 #[test]
-fn a_promise_that_is_not_kept_is_taken_back_at_once_and_not_with_the_counts_of_the_second() {
+fn a_withdrawn_call_rate_is_published_at_once() {
     let tripless = "defaults: {circuit_breaker: {failure_threshold: 1000}}";
     let mut fixture = Fixture::start(tripless, GossipHealth::Running);
     let mut client = fixture.connect(None);
@@ -106,7 +106,7 @@ fn a_promise_that_is_not_kept_is_taken_back_at_once_and_not_with_the_counts_of_t
 }
 
 #[test]
-fn a_second_stay_in_the_same_state_is_news() {
+fn reentering_the_same_state_is_news() {
     let before = Published::from_iter([digest(S, 5)]);
     let with_age = |age| before.digests.values().map(move |digest| FailureDigest { age, ..digest.clone() });
     assert!(is_equivalent(&before, &with_age(SECOND * 2).collect()));
@@ -115,7 +115,7 @@ fn a_second_stay_in_the_same_state_is_news() {
 }
 
 #[test]
-fn what_is_only_older_or_numbered_anew_is_no_news() {
+fn a_digest_that_only_aged_or_was_renumbered_is_no_news() {
     let participation = |number, age| Participation { number, phase: Phase::Open, age, probes: Probes::default() };
     let of =
         |participation, sequence| Published::from_iter([FailureDigest { participation, sequence, ..digest(S, 5) }]);

@@ -84,7 +84,7 @@ fn nobody_may_start_one_who_is_no_operator_or_where_it_is_not_allowed() {
 }
 
 #[test]
-fn the_breaker_of_the_drill_opens_and_closes_and_the_real_one_learns_of_nothing() {
+fn a_drill_trips_its_own_breaker_and_not_the_real_one() {
     let (mut fixture, mut app, mut operator) = fixture(POLICY);
     fixture.ask(&mut operator, drill(ALL));
     let before = fixture.service(&mut operator, S);
@@ -154,7 +154,7 @@ fn a_delay_is_part_of_the_call_for_the_drill_alone() {
 }
 
 #[test]
-fn it_ends_when_calls_really_fail_when_a_host_is_gone_and_on_a_word() {
+fn a_drill_ends_on_real_failures_a_lost_host_or_a_command() {
     let (mut fixture, mut app, mut operator) = fixture(POLICY);
     fixture.ask(&mut operator, drill(Faults { fail_ppm: 1, ..ALL }));
     for _ in 0..3 {
@@ -223,7 +223,7 @@ fn a_host_takes_part_in_the_drill_of_a_peer_and_ends_with_it() {
 }
 
 #[test]
-fn where_the_configuration_says_so_each_service_has_one_a_week_after_its_quietest_hour() {
+fn weekly_drills_run_in_the_quietest_hour() {
     let yaml = "drills: weekly\nservices: {payments: {circuit_breaker: {failure_threshold: 10}}}";
     let (mut fixture, mut app, mut operator) = fixture(yaml);
     let mut began = Vec::new();
@@ -271,7 +271,7 @@ fn only_hosts_that_allow_drills_are_drawn() {
 }
 
 #[test]
-fn the_drill_of_a_host_that_is_not_live_begins_only_if_it_soon_is() {
+fn a_silent_peers_drill_begins_only_if_it_returns_soon() {
     let (mut starter, _app, mut operator) = fixture(POLICY);
     starter.ask(&mut operator, drill(ALL));
     let status = starter.driver.drills.status().map(Box::new);

@@ -12,7 +12,7 @@ fn events(fixture: &mut Fixture, client: &mut Client, after: Option<EventId>, li
 }
 
 #[test]
-fn who_reads_on_from_the_last_event_misses_none_and_gets_none_twice() {
+fn paging_through_events_misses_and_repeats_none() {
     let mut fixture = Fixture::new();
     let mut root = fixture.connect(Some(0));
     assert_eq!(events(&mut fixture, &mut root, None, 10).upto, EventId { life: 3, number: 0 });

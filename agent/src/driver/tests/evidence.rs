@@ -1,4 +1,4 @@
-//! Evidence as clients see it: whose it is, what was judged, and what peers say, each field in its opening.
+//! Evidence as clients see it: whose it is, what was judged, and what peers say, each in the right field.
 
 use breaker_client::wire::{
     DigestFlags, Evidence, JudgementStatus, PeerDigest, PeerOpening, Phase as WirePhase, SPANS_MS, Scope as WireScope,
@@ -89,7 +89,7 @@ fn nobody() -> MemberList {
 }
 
 #[test]
-fn a_refusal_says_whose_evidence_it_is_on_and_shows_what_was_judged() {
+fn a_rejection_shows_its_evidence_and_judgement() {
     use Evidence::{Cluster, Hearsay, Operator, Own};
     let of = |state, cluster_trip: Option<ClusterTripView>| {
         let rejection = convert::answers::rejection_in(&rejected_in(state), String::new(), cluster_trip.as_ref());
@@ -106,7 +106,7 @@ fn a_refusal_says_whose_evidence_it_is_on_and_shows_what_was_judged() {
 }
 
 #[test]
-fn the_cluster_s_view_shows_the_stay_what_it_rests_on_and_what_would_be_judged() {
+fn cluster_view_shows_participation_evidence_and_current_judgement() {
     let now = Judgement { trips: false, scope: Scope::Zone, ..JUDGED };
     let view =
         ClusterView { judgement: now, cluster_trip: Some(cluster_trip(Phase::HalfOpen, true)), peers: Vec::new() };
@@ -141,7 +141,7 @@ fn a_peer_s_digest_is_shown_whole_with_its_zone_and_all_ages_grown() {
         since_ms: 3_000,
         total: 5,
         failed: 4,
-        // The longest includes the probes of its opening.
+        // The longest includes the probes of its cluster trip.
         spans: [(10, 0), (11, 1), (12, 2), (13, 3), (14, 4), (15, 5), (16 + 5, 6 + 4)]
             .map(|(calls, failed)| SpanCounts { calls, failed }),
         flags: DigestFlags { standing: true, deaf: true, wanted: true, ..DigestFlags::default() },

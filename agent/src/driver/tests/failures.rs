@@ -1,4 +1,4 @@
-//! Failure kinds and first failures: what is counted, when an outage begins and ends, and what peers' testimony adds.
+//! Failure kinds and first failures: what is counted, when an outage begins and ends, and what peer reports add.
 
 use breaker_client::wire::{Outcome, ServiceDetails};
 
@@ -45,7 +45,7 @@ fn failures_are_counted_by_kind_however_it_is_spelled_and_at_every_level() {
 }
 
 #[test]
-fn callers_who_gave_up_after_long_are_timeouts_and_those_in_a_hurry_are_nothing() {
+fn abandoned_calls_count_as_timeouts_only_after_a_long_wait() {
     let mut fixture = Fixture::new();
     let mut client = fixture.connect(None);
     let gave_up = |ms: u64| CallReport::of(Outcome::Abandoned).took(Duration::from_millis(ms));
@@ -91,7 +91,7 @@ fn a_hang_trips_although_callers_wait_only_briefly() {
 }
 
 #[test]
-fn a_call_that_is_marked_as_late_counts_if_the_breaker_was_closed_all_along() {
+fn a_late_call_counts_if_the_breaker_was_closed_throughout() {
     for (seconds, state) in [(1, State::Open), (20, State::Closed)] {
         let mut fixture = Fixture::new();
         let mut client = fixture.connect(None);
@@ -191,7 +191,7 @@ fn an_application_with_endless_kinds_keeps_the_frequent_ones() {
 }
 
 #[test]
-fn a_kind_that_a_policy_names_and_that_never_came_is_told_once_others_did() {
+fn unseen_policy_kinds_are_listed_after_other_failures() {
     let yaml = "circuit_breaker: {exceptions: [conect, timeout, sql_53, http_999], ignore: [http_404], failure_criteria: {kinds: {http_999: {count: 2}}}}";
     let mut fixture = Fixture::with(yaml);
     let mut client = fixture.connect(None);

@@ -95,9 +95,9 @@ fn the_successes_of_peers_separate_the_outages_of_a_quiet_host() {
 #[tokio::test(start_paused = true)]
 async fn a_full_list_of_incidents_has_every_hosts_part() {
     let names: Vec<String> = (0..150).map(|number| format!("service-{number}")).collect();
-    let mut stands = [Fixture::new(), Fixture::new()];
+    let mut fixtures = [Fixture::new(), Fixture::new()];
     // Each host's latest incidents are the other's earliest.
-    for (host, fixture) in stands.iter_mut().enumerate() {
+    for (host, fixture) in fixtures.iter_mut().enumerate() {
         let mut client = fixture.connect(Some(USER));
         for number in 0..names.len() {
             fixture.trip(&mut client, &names[if host == 0 { number } else { names.len() - 1 - number }]);
@@ -110,7 +110,7 @@ async fn a_full_list_of_incidents_has_every_hosts_part() {
             match mail {
                 ViewMail::Roster { answer } => drop(answer.send(roster_of_two())),
                 ViewMail::Page { peer, question, answer } => {
-                    let fixture = &mut stands[usize::from(peer.is_some())];
+                    let fixture = &mut fixtures[usize::from(peer.is_some())];
                     answer.send(fixture.report_page(question.scope, question.cursor)).unwrap();
                 }
                 _ => panic!("a history needs only the roster and pages"),
@@ -211,7 +211,7 @@ fn the_timeouts_of_a_past_hang_open_nothing_after_calls_have_stopped() {
 
 /// Thirty calls get stuck and the next is answered, so nothing is limited. Few calls follow.
 #[test]
-fn the_timeouts_of_a_brief_hang_open_nothing_if_it_is_known_to_be_over() {
+fn timeouts_of_a_hang_that_has_ended_do_not_trip() {
     for (answered_at, hangs_at, expected) in [
         (Some(10), None, StateKind::Closed),
         (Some(25), None, StateKind::Closed),

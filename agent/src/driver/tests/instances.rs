@@ -160,7 +160,7 @@ fn no_instance_is_out_in_shadow_mode_or_while_its_service_is_open() {
 }
 
 #[test]
-fn events_say_that_an_outlier_has_left_the_dns_answer_or_is_its_only_address() {
+fn outlier_events_report_changes_of_the_dns_answer() {
     for (answer, end) in [("a,c", "has left the DNS answer"), ("b", "is the only address in the DNS answer")] {
         let (mut fixture, client) = with_instance_out("");
         fixture.lines(&client, &[&format!("lookup payments pay:80 0 {answer}")], false);
@@ -222,7 +222,7 @@ fn an_outlier_that_refuses_connections_has_that_as_its_first_failure() {
 }
 
 #[test]
-fn no_test_is_asked_for_in_shadow_mode_or_while_the_service_or_the_instance_is_open() {
+fn no_instance_is_tested_in_shadow_mode_or_while_open() {
     for (policy, forced, tests) in [("", "other", 1), ("enforce: 0%", "other", 0), ("", S, 0), ("", "payments/b", 0)] {
         let mut fixture = Fixture::with(&format!("circuit_breaker: {{{policy}}}"));
         let (client, mut operator) = (fixture.connect(Some(USER)), fixture.connect(Some(OPERATOR)));
@@ -278,7 +278,7 @@ fn weights_stay_equal_in_shadow_mode_when_turned_off_and_under_disable() {
 
 #[test]
 #[ignore = "needs much computation"]
-fn lengthy_instances_are_limited_and_forgotten_and_take_no_place_of_a_service() {
+fn lengthy_instances_are_limited_expire_and_take_no_service_slot() {
     let mut fixture = Fixture::new();
     let client = fixture.connect(Some(USER));
     (0..=SIBLINGS_MAX).for_each(|pod| fixture.chosen(&client, &format!("pod-{pod}"), "success", 1));

@@ -121,7 +121,7 @@ fn a_killed_host_raises_a_notice_and_blocks_a_removal_until_it_is_replaced() {
 }
 
 #[test]
-fn a_new_agent_changes_no_key_while_a_peer_awaits_hosts_that_it_never_saw() {
+fn key_changes_are_refused_while_a_peer_awaits_hosts() {
     let mut pair = Pair::new();
     let agent = PeerAgent::Current(AgentInfo { awaits_hosts: true, ..AgentInfo::default() });
     let peer = MemberView { agent, ..pair.fixture.driver.engine.members.peers()[0].clone() };

@@ -17,7 +17,7 @@ fn entered(outage_stats: &OutageStats, state: StateKind) -> u64 {
 }
 
 #[test]
-fn refused_calls_count_as_spared_until_the_service_comes_back() {
+fn rejected_calls_count_as_spared_until_the_service_comes_back() {
     let mut fixture = Fixture::with("circuit_breaker: {ramp: off, recovery_timeout: 10s, backoff: {jitter: none}}");
     let mut client = fixture.connect(Some(USER));
     fixture.trip(&mut client, S);
@@ -72,7 +72,7 @@ fn the_pages_have_every_service_once() {
 }
 
 #[test]
-fn what_an_opening_spares_goes_on_after_a_restart() {
+fn avoided_calls_are_still_counted_after_a_restart() {
     let mut fixture = Fixture::with("circuit_breaker: {backoff: {jitter: none}}");
     let mut client = fixture.connect(Some(USER));
     fixture.trip(&mut client, S);
@@ -80,15 +80,15 @@ fn what_an_opening_spares_goes_on_after_a_restart() {
     let mut fixture = Fixture::with("circuit_breaker: {backoff: {jitter: none}}");
     fixture.driver = fixture.driver.restored(saved, SECOND);
     let mut client = fixture.connect(Some(USER));
-    let refuse = |fixture: &mut Fixture, client: &mut Client| {
+    let reject = |fixture: &mut Fixture, client: &mut Client| {
         (0..4).for_each(|_| assert!(matches!(fixture.acquire(client, S), Response::Rejected(_))));
         outage_stats(fixture, S).prevented_ppm
     };
-    assert_eq!(refuse(&mut fixture, &mut client), 2_000_000, "as long as nothing else is known, all would fail");
+    assert_eq!(reject(&mut fixture, &mut client), 2_000_000, "as long as nothing else is known, all would fail");
     fixture.pass(60 * SECOND);
     let permit = fixture.granted(&mut client, S);
     fixture.report(&mut client, permit, CallReport::failure("http_503"));
-    assert_eq!(refuse(&mut fixture, &mut client), 6_000_000, "the probe has failed: those before it were spared");
+    assert_eq!(reject(&mut fixture, &mut client), 6_000_000, "the probe has failed: those before it were spared");
 }
 
 #[test]
@@ -105,19 +105,19 @@ fn the_figures_of_all_have_the_last_calls_of_a_service_that_was_opened() {
     assert_eq!(calls(Some(S)), [10; 4]);
 }
 
-/// Neither a refusal nor a fallback changes a state, and instances come and go without end.
+/// Neither a rejection nor a fallback changes a state, and instances come and go without end.
 #[test]
 #[ignore = "needs an optimized build"]
 fn accounts_of_evicted_instances_are_dropped_though_no_state_changes() {
-    for is_refused in [true, false] {
+    for is_rejected in [true, false] {
         let mut fixture = Fixture::new();
         let mut root = fixture.connect(Some(0));
-        if is_refused {
+        if is_rejected {
             fixture.ask(&mut root, operate(S, WireAction::ForceOpen));
         }
         let names: Vec<String> = (0..3 * SERVICES_MAX).map(|instance| format!("{S}/{instance}")).collect();
         for name in &names {
-            if is_refused {
+            if is_rejected {
                 assert!(matches!(fixture.acquire(&mut root, name), Response::Rejected(_)));
             } else {
                 fixture.ask(&mut root, Request::ReportBatch { entries: vec![entry(name, CallReport::success(), 1)] });
@@ -130,7 +130,7 @@ fn accounts_of_evicted_instances_are_dropped_though_no_state_changes() {
             fixture.driver.recorder.ledger().outage_stats_of(&ServiceName::parse(name).unwrap()).is_some()
         };
         let accounts = names.iter().filter(has_account).count();
-        assert!((SERVICES_MAX - 1..=2 * SERVICES_MAX).contains(&accounts), "{accounts}, refused: {is_refused}");
+        assert!((SERVICES_MAX - 1..=2 * SERVICES_MAX).contains(&accounts), "{accounts}, rejected: {is_rejected}");
     }
 }
 

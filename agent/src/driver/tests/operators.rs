@@ -21,7 +21,7 @@ pub(super) fn fill(fixture: &mut Fixture, root: &mut Client) {
 }
 
 #[test]
-fn only_root_the_agents_own_user_and_its_operators_may_do_what_an_operator_does() {
+fn only_root_the_agents_user_and_operators_may_override() {
     let mut fixture = Fixture::new();
     for uid in [None, Some(USER), Some(OPERATOR + 1), Some(u32::MAX)] {
         let mut client = fixture.connect(uid);
@@ -103,7 +103,7 @@ fn actions_that_take_effect_at_once_have_no_end() {
 }
 
 #[test]
-fn force_close_ends_what_a_breaker_refuses() {
+fn force_close_ends_a_breakers_rejections() {
     let mut fixture = Fixture::new();
     let mut root = fixture.connect(Some(0));
     fixture.trip(&mut root, S);
@@ -115,7 +115,7 @@ fn force_close_ends_what_a_breaker_refuses() {
 
 #[test]
 #[ignore = "needs many seconds"]
-fn lengthy_an_action_for_which_there_is_no_room_is_not_said_to_be_done() {
+fn lengthy_an_override_beyond_the_limit_fails_as_busy() {
     let mut fixture = Fixture::new();
     let mut root = fixture.connect(Some(0));
     fill(&mut fixture, &mut root);

@@ -14,7 +14,7 @@ const DAY_MS: u64 = 86_400_000;
 
 /// Drivers that exchange members and messages in steps of 100 ms, unless one is isolated.
 struct Hosts {
-    stands: Vec<Fixture>,
+    fixtures: Vec<Fixture>,
     isolated: Option<usize>,
 }
 
@@ -29,25 +29,25 @@ fn cluster_override(action: WireAction, for_ms: Option<u64>) -> Request {
 impl Hosts {
     /// One host for each wall clock.
     fn start(clocks_ms: &[u64]) -> Self {
-        let mut hosts = Self { stands: Vec::new(), isolated: None };
+        let mut hosts = Self { fixtures: Vec::new(), isolated: None };
         clocks_ms.iter().for_each(|clock_ms| hosts.join(*clock_ms));
         hosts.pass(SECOND * 3);
         hosts
     }
 
     fn join(&mut self, clock_ms: u64) {
-        let mut fixture = Fixture::named(&format!("h{}", self.stands.len()), "", GossipHealth::Running);
+        let mut fixture = Fixture::named(&format!("h{}", self.fixtures.len()), "", GossipHealth::Running);
         fixture.driver.engine.identity.born_ms = clock_ms;
-        self.stands.push(fixture);
+        self.fixtures.push(fixture);
     }
 
     /// Restarts the last host, whose wall clock then says `clock_ms` and that it was down for `away`.
     fn restart_last(&mut self, clock_ms: u64, away: Duration) {
-        let saved = self.stands.pop().unwrap().saved();
+        let saved = self.fixtures.pop().unwrap().saved();
         self.join(clock_ms);
-        let mut restarted = self.stands.pop().unwrap();
+        let mut restarted = self.fixtures.pop().unwrap();
         restarted.driver = restarted.driver.restored(saved, away);
-        self.stands.push(restarted);
+        self.fixtures.push(restarted);
     }
 
     fn connected(&self, one: usize, other: usize) -> bool {
@@ -56,7 +56,7 @@ impl Hosts {
 
     fn pass(&mut self, time: Duration) {
         for _ in 0..time.as_millis() / 100 {
-            for host in 0..self.stands.len() {
+            for host in 0..self.fixtures.len() {
                 let view = |peer: usize| MemberView {
                     node: HostId::new(&format!("h{peer}")),
                     zone: None,
@@ -65,27 +65,27 @@ impl Hosts {
                     liveness: if self.connected(host, peer) { Liveness::Live } else { Liveness::Silent },
                     last_contact: Duration::ZERO,
                     digests: 0,
-                    agent: self.stands[peer]
+                    agent: self.fixtures[peer]
                         .published
                         .borrow()
                         .agent
                         .clone()
                         .map_or(PeerAgent::Unknown, PeerAgent::Current),
                 };
-                let members = (0..self.stands.len()).filter(|peer| *peer != host).map(view).collect();
-                self.stands[host].receive(GossipNews::Members(members));
+                let members = (0..self.fixtures.len()).filter(|peer| *peer != host).map(view).collect();
+                self.fixtures[host].receive(GossipNews::Members(members));
             }
-            while (0..self.stands.len()).filter(|host| self.deliver(*host)).count() > 0 {}
-            self.stands.iter_mut().for_each(|fixture| fixture.pass(SECOND / 10));
+            while (0..self.fixtures.len()).filter(|host| self.deliver(*host)).count() > 0 {}
+            self.fixtures.iter_mut().for_each(|fixture| fixture.pass(SECOND / 10));
         }
     }
 
     /// Delivers one message of a host. Returns whether it had one.
     fn deliver(&mut self, host: usize) -> bool {
-        let Ok(ToPeers::Replication { to, message }) = self.stands[host].to_peers.try_recv() else { return false };
+        let Ok(ToPeers::Replication { to, message }) = self.fixtures[host].to_peers.try_recv() else { return false };
         for peer in to.iter().map(|to| usize::from(to.port())) {
             if self.connected(host, peer) {
-                self.stands[peer].receive(GossipNews::Replication { from: address(host), message: message.clone() });
+                self.fixtures[peer].receive(GossipNews::Replication { from: address(host), message: message.clone() });
             }
         }
         true
@@ -93,8 +93,8 @@ impl Hosts {
 
     /// Gives a command, lets a second pass, and returns the hosts that have not confirmed it.
     fn command(&mut self, host: usize, request: Request) -> Vec<String> {
-        let mut root = self.stands[host].connect(Some(0));
-        self.stands[host].send(&mut root, [request]);
+        let mut root = self.fixtures[host].connect(Some(0));
+        self.fixtures[host].send(&mut root, [request]);
         self.pass(SECOND);
         match root.read().remove(0).response {
             Response::Done => Vec::new(),
@@ -108,7 +108,7 @@ impl Hosts {
             let mut client = fixture.connect(None);
             fixture.service(&mut client, S).state
         };
-        self.stands.iter_mut().map(state).collect()
+        self.fixtures.iter_mut().map(state).collect()
     }
 }
 
@@ -124,7 +124,7 @@ fn the_latest_command_wins_after_a_partition_whatever_one_clock_says() {
             hosts.pass(SECOND);
             assert_eq!(hosts.states(), [State::Disabled; 3], "{wrong_ms} {first}");
             let expected = if wrong_ms == EPOCH_MS { Vec::new() } else { vec!["clock_skew"] };
-            assert!(hosts.stands.iter().all(|fixture| fixture.notices() == expected), "{wrong_ms}");
+            assert!(hosts.fixtures.iter().all(|fixture| fixture.notices() == expected), "{wrong_ms}");
         }
     }
 }
@@ -144,7 +144,7 @@ fn a_timed_override_ends_everywhere_at_once_and_never_returns() {
         assert_eq!(hosts.states(), [State::Closed; 4]);
     }
     let checksum = |fixture: &Fixture| fixture.driver.overrides.checksum();
-    assert!(hosts.stands.iter().all(|fixture| checksum(fixture) == checksum(&hosts.stands[0])));
+    assert!(hosts.fixtures.iter().all(|fixture| checksum(fixture) == checksum(&hosts.fixtures[0])));
 }
 
 #[test]
@@ -160,19 +160,19 @@ fn a_host_that_missed_a_timed_override_lifts_the_one_before_it() {
 
 #[test]
 #[ignore = "needs an optimized build"]
-fn an_order_that_this_host_refuses_does_not_spread_and_one_of_a_peer_waits_for_room() {
+fn at_the_limit_own_overrides_fail_and_peers_overrides_wait() {
     let mut hosts = Hosts::start(&[EPOCH_MS; 2]);
-    let mut root = hosts.stands[0].connect(Some(0));
-    operators::fill(&mut hosts.stands[0], &mut root);
+    let mut root = hosts.fixtures[0].connect(Some(0));
+    operators::fill(&mut hosts.fixtures[0], &mut root);
     assert_eq!(
-        refused(&hosts.stands[0].ask(&mut root, cluster_override(WireAction::Disable, None))),
+        refused(&hosts.fixtures[0].ask(&mut root, cluster_override(WireAction::Disable, None))),
         FailureCode::Busy
     );
-    assert_eq!(hosts.stands[0].driver.overrides.checksum(), hosts.stands[1].driver.overrides.checksum());
+    assert_eq!(hosts.fixtures[0].driver.overrides.checksum(), hosts.fixtures[1].driver.overrides.checksum());
 
     assert_eq!(hosts.command(1, cluster_override(WireAction::ForceOpen, None)), ["h0"]);
-    assert!(hosts.stands[0].notices().contains(&"limit_overrides".to_owned()));
-    hosts.stands[0].ask(&mut root, operate("s7", WireAction::Reset));
+    assert!(hosts.fixtures[0].notices().contains(&"limit_overrides".to_owned()));
+    hosts.fixtures[0].ask(&mut root, operate("s7", WireAction::Reset));
     hosts.pass(SECOND * 2);
     assert_eq!(hosts.states(), [State::ForcedOpen; 2]);
 }
@@ -185,10 +185,10 @@ fn a_restart_keeps_a_deploy_and_a_later_local_command() {
     hosts.command(0, cluster_override(WireAction::ForceOpen, None));
     hosts.command(1, operate(S, WireAction::Disable));
     hosts.restart_last(EPOCH_MS + 6_000, Duration::ZERO);
-    assert!(hosts.stands[1].driver.engine.services().view(S).unwrap().breaker.deployed(MonoTime::START).is_some());
+    assert!(hosts.fixtures[1].driver.engine.services().view(S).unwrap().breaker.deployed(MonoTime::START).is_some());
     hosts.isolated = None;
     hosts.pass(SECOND * 3);
-    assert_eq!(hosts.stands[0].driver.overrides.checksum(), hosts.stands[1].driver.overrides.checksum());
+    assert_eq!(hosts.fixtures[0].driver.overrides.checksum(), hosts.fixtures[1].driver.overrides.checksum());
     assert_eq!(hosts.states(), [State::ForcedOpen, State::Disabled]);
 }
 

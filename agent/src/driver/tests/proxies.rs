@@ -120,9 +120,9 @@ fn a_service_nobody_knows_has_no_guidance() {
 fn calls_that_pass_a_proxy_open_a_service_and_bring_it_back() {
     let mut fixture = Fixture::with("circuit_breaker: {recovery_timeout: 5s, ramp: off, backoff: {jitter: none}}");
     fixture.pass_proxy(S, &[(Outcome::Failure, 10)]);
-    let refusal = fixture.guide(S).unwrap().rejection.unwrap();
-    assert_eq!(refusal.retry_after, Some(Duration::from_secs(5)));
-    assert!(refusal.reason.contains("10 failures in a row"), "{}", refusal.reason);
+    let rejection = fixture.guide(S).unwrap().rejection.unwrap();
+    assert_eq!(rejection.retry_after, Some(Duration::from_secs(5)));
+    assert!(rejection.reason.contains("10 failures in a row"), "{}", rejection.reason);
     // Calls that were in flight at the trip change nothing.
     fixture.pass_proxy(S, &[(Outcome::Success, 5)]);
     assert_eq!(fixture.guide(S).unwrap().state, StateKind::Open);
@@ -178,7 +178,7 @@ fn a_permit_that_comes_home_by_a_log_decides_and_counts_once() {
     let mut fixture = Fixture::with("circuit_breaker: {recovery_timeout: 5s, ramp: off, backoff: {jitter: none}}");
     let mut client = fixture.connect(None);
     fixture.pass_by(ProxyKind::Nginx, S, &[(Outcome::Failure, 10)]);
-    assert_eq!(fixture.permit_for_proxy(S), None, "refused");
+    assert_eq!(fixture.permit_for_proxy(S), None, "rejected");
     fixture.pass(Duration::from_secs(5));
     for _ in 0..3 {
         let permit = fixture.permit_for_proxy(S).unwrap();
@@ -194,7 +194,7 @@ fn a_permit_that_comes_home_by_a_log_decides_and_counts_once() {
     assert_eq!(fixture.total(&mut client), (4, 0));
 }
 
-/// A call that began before the service was refused, and fails while it is probed.
+/// A call that began before the service's breaker opened, and fails while it is probed.
 #[test]
 fn where_a_proxy_asks_for_each_call_one_without_a_permit_is_no_probe() {
     let mut fixture = Fixture::with("circuit_breaker: {recovery_timeout: 5s, ramp: off, backoff: {jitter: none}}");
@@ -291,9 +291,9 @@ fn an_instance_comes_back_by_calls_that_had_no_permit() {
     assert_eq!(fixture.guide(one).unwrap().state, StateKind::Closed);
 }
 
-/// A proxy that lets only probes go would refuse where the policy refuses nothing.
+/// A proxy that lets only probes go would reject where the policy rejects nothing.
 #[test]
-fn a_proxy_is_told_which_part_of_the_refusals_is_enforced() {
+fn a_proxy_is_told_which_part_of_the_rejections_is_enforced() {
     for enforce in [0, 25, 100] {
         let mut fixture = Fixture::with(&format!(
             "circuit_breaker: {{enforce: {enforce}%, recovery_timeout: 5s, backoff: {{jitter: none}}}}"
@@ -341,8 +341,8 @@ fn one_users_log_blocks_neither_another_users_proxy_nor_its_applications() {
         for _ in 0..3 {
             fixture.pass_as(ProxyId { kind, uid: Some(USER) }, instance, &[(Outcome::Failure, 60)]);
         }
-        let refused = fixture.question(Some(USER), None, acquire(instance, WireHold::Detached));
-        assert!(matches!(refused, Response::Rejected(_)), "{refused:?}");
+        let answer = fixture.question(Some(USER), None, acquire(instance, WireHold::Detached));
+        assert!(matches!(answer, Response::Rejected(_)), "{answer:?}");
         for service in [S, instance] {
             let guidance = fixture.guide(service).unwrap();
             assert_eq!((guidance.state, guidance.share, guidance.rejection), (StateKind::Closed, Rate::ALL, None));
@@ -462,7 +462,7 @@ fn handshakes_that_hang_open_the_service() {
 }
 
 #[test]
-fn a_gate_refuses_only_the_enforced_share() {
+fn a_gate_rejects_only_the_enforced_share() {
     for enforce in [0, 25] {
         let mut fixture = Fixture::with(&format!("circuit_breaker: {{enforce: {enforce}%}}"));
         fixture.mail_from(NGINX, ProxyMail::Gated(BTreeMap::new()));
@@ -509,14 +509,14 @@ fn a_stream_probe_waits_as_long_as_handshakes_have_hung() {
 }
 
 #[test]
-fn haproxys_refusals_earn_early_probes() {
+fn haproxys_rejections_earn_early_probes() {
     let mut fixture = Fixture::new();
-    let refused = || ProxyMail::Rejected(BTreeMap::from([(ServiceName::parse(S).unwrap(), 50)]));
+    let rejected = || ProxyMail::Rejected(BTreeMap::from([(ServiceName::parse(S).unwrap(), 50)]));
     fixture.guide(S);
     fixture.pass_proxy(S, &[(Outcome::Failure, 10)]);
     fixture.pass(Duration::from_secs(1));
     assert!(fixture.guide(S).unwrap().rejection.is_some());
-    fixture.mail_from(HAPROXY, refused());
+    fixture.mail_from(HAPROXY, rejected());
     assert_eq!(fixture.guide(S).unwrap().rejection, None);
 }
 

@@ -29,7 +29,7 @@ fn windows_stay_unless_theirs_has_another_shape() {
 }
 
 #[test]
-fn a_service_that_is_open_or_held_stays_so_and_comes_back_by_the_new_rules() {
+fn reload_keeps_states_and_recovery_follows_the_new_policy() {
     let mut fixture = Fixture::with("circuit_breaker: {backoff: {jitter: none}, ramp: off}");
     let mut root = fixture.connect(Some(0));
     fixture.trip(&mut root, "open");
@@ -45,7 +45,7 @@ fn a_service_that_is_open_or_held_stays_so_and_comes_back_by_the_new_rules() {
 }
 
 #[test]
-fn services_that_are_no_longer_admitted_are_refused_and_wrong_files_change_nothing() {
+fn reload_rejects_unlisted_services_and_ignores_invalid_files() {
     let mut fixture = Fixture::with("{}");
     let mut client = fixture.connect(Some(USER));
     fixture.granted(&mut client, "a");

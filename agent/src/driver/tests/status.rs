@@ -93,7 +93,7 @@ fn an_agent_without_services_has_one_empty_page() {
 }
 
 #[test]
-fn a_page_is_asked_for_with_a_limit_from_1_to_10_000_and_names_that_are_names() {
+fn status_requests_need_a_valid_limit_and_valid_names() {
     let mut fixture = Fixture::new();
     let mut client = fixture.connect(None);
     let status = |service: Option<&str>, after: Option<&str>, limit| Request::Status {

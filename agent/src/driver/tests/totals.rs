@@ -48,7 +48,7 @@ impl Fixture {
         (0..calls).for_each(|_| assert!(matches!(self.acquire(client, service), Response::Rejected(_))));
     }
 
-    /// Rejected calls by cause: own, cluster, hearsay, operator.
+    /// Rejected calls by cause: own, cluster, peer reports, operator.
     fn rejections(&self) -> [u64; 4] {
         self.driver.queries().measures(self.now, None).services[0].outage_stats.rejected
     }
@@ -116,7 +116,7 @@ fn an_override_that_rejects_calls_is_an_incident_but_no_trip() {
 }
 
 #[test]
-fn calls_in_flight_count_as_failed_if_the_client_leaves_but_not_if_the_agent_stops() {
+fn calls_in_flight_fail_on_disconnect_but_not_on_shutdown() {
     for (by_shutdown, failed) in [(false, 1), (true, 0)] {
         let mut fixture = Fixture::new();
         let mut client = fixture.connect(Some(USER));

@@ -89,7 +89,7 @@ fn rejections_by_max_concurrent_are_trouble_while_they_last() {
 }
 
 #[test]
-fn a_ramp_in_shadow_mode_counts_the_calls_of_a_client_that_reads_the_page() {
+fn a_shadow_ramp_counts_calls_decided_from_the_page() {
     let mut fixture =
         Fixture::with("circuit_breaker: {enforce: 0%, recovery_timeout: 10s, ramp: {steps: [10%, 100%]}}");
     let mut client = fixture.connect(Some(USER));

@@ -33,7 +33,7 @@ fn calls_that_had_only_begun_or_have_ended_since_say_nothing() {
 }
 
 #[test]
-fn what_is_usual_comes_with_the_good_calls_of_a_batch() {
+fn good_calls_in_a_batch_set_the_latency_baseline() {
     let mut fixture = Fixture::new();
     let mut client = fixture.connect(None);
     let took = |outcome, ms: u64| CallReport { duration_us: Some(ms * 1_000), ..CallReport::of(outcome) };

@@ -52,7 +52,7 @@ fn a_breaker_that_only_measures_tells_what_it_would_have_done() {
 }
 
 #[test]
-fn what_happened_before_the_watch_is_not_told_though_it_came_with_the_same_mail() {
+fn events_before_a_watch_in_the_same_mail_are_not_sent() {
     let mut fixture = Fixture::new();
     let mut root = fixture.connect(Some(0));
     let [close, open] = [WireAction::ForceClose, WireAction::ForceOpen].map(|action| operate(S, action));
@@ -93,7 +93,7 @@ fn a_watcher_that_does_not_read_misses_events_and_is_told_how_many() {
 }
 
 #[test]
-fn what_was_missed_is_told_before_what_comes_next() {
+fn missed_events_are_reported_before_the_next_event() {
     let mut fixture = Fixture::new();
     let mut root = fixture.connect(Some(0));
     let mut watcher = fixture.connect(None);

@@ -224,7 +224,7 @@ fn a_parallel_call_to_another_service_does_not_bypass_the_reserve() {
 }
 
 #[test]
-fn a_process_with_its_own_queue_keeps_a_thread_only_while_the_service_does_not_answer() {
+fn a_process_with_its_own_queue_reserves_a_thread_during_hangs() {
     for (kind, expected) in
         [(PoolKind::RequestsByProcess, ["pool_wait", "pool_full"]), (PoolKind::Requests, ["granted"; 2])]
     {
@@ -239,7 +239,7 @@ fn a_process_with_its_own_queue_keeps_a_thread_only_while_the_service_does_not_a
 }
 
 #[test]
-fn virtual_threads_and_a_service_s_own_pool_ride_out_a_total_hang_for_a_time() {
+fn virtual_threads_and_service_pools_tolerate_a_brief_hang() {
     let seconds_allowed = |(workers, kind, connections)| {
         let (mut fixture, details) = (Fixture::new(), Some(PoolDetails { learned: LEARNED, kind }));
         let mut client = fixture.connect(Some(USER));

@@ -10,7 +10,7 @@ use crate::core::time::MonoTime;
 /// When each kind of batch is due.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct BatchDeadlines {
-    /// Opening updates: after the usual delay, or when the budget covers a whole fan-out.
+    /// Trip updates: after the usual delay, or when the budget covers a whole fan-out.
     pub(super) trip: MonoTime,
     /// Other alerts: later as the budget runs low.
     pub(super) other: MonoTime,
@@ -23,7 +23,7 @@ pub(super) struct BatchDeadlines {
 pub(super) struct SentBatch {
     /// The remaining budget.
     pub(super) tokens: u32,
-    /// Whether the batch had opening updates.
+    /// Whether the batch had trip updates.
     pub(super) has_trips: bool,
 }
 
@@ -74,13 +74,13 @@ pub(super) struct RefillRate {
 pub(super) const DATAGRAMS: RefillRate =
     RefillRate { each: Duration::from_nanos(1_000_000_000 / DATAGRAMS_PER_SECOND as u64), most: DATAGRAMS_BURST };
 
-/// Datagrams reserved for opening updates: enough for two updates on each of 200 services that fail at once.
+/// Datagrams reserved for trip updates: enough for two updates on each of 200 services that fail at once.
 pub(super) const KEPT_FOR_TRIPS: u32 = 192;
 
 /// Most datagrams a second and host, in the long run: 360 KB/s, when everything fails at once.
 pub(super) const DATAGRAMS_PER_SECOND: u32 = 300;
 
-/// The largest burst: eight fan-outs plus the reserve for opening updates.
+/// The largest burst: eight fan-outs plus the reserve for trip updates.
 pub(super) const DATAGRAMS_BURST: u32 = 240;
 
 /// One host's rate of lone failures sent to listeners only. The burst covers a hundred services that fail at once; the
@@ -116,7 +116,7 @@ mod tests {
     }
 
     #[test]
-    fn in_any_stretch_of_time_no_more_goes_than_the_burst_and_the_rate_allow() {
+    fn spending_never_exceeds_the_burst_plus_the_rate() {
         let mut bucket = TokenBucket::full(at(0));
         let mut spent = 0;
         for millis in 0..10_000 {

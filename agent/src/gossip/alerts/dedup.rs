@@ -1,4 +1,4 @@
-//! Duplicate detection: the newest report's version per host and service, and the progress of each opening.
+//! Duplicate detection: the newest report's version per host and service, and the progress of each cluster trip.
 //!
 //! An alert is news if it changes this state. The state holds only maxima and unions, so order and repetition do not
 //! matter. Both maps are bounded and evict the least recently updated entry. An evicted entry may count as news again,
@@ -23,7 +23,7 @@ struct SeenVersion {
     /// Incarnation and sequence.
     version: (u64, u64),
     /// Whether the host's own breaker was Open.
-    stands: bool,
+    is_tripped: bool,
 }
 
 /// What is new in a report.
@@ -31,16 +31,16 @@ struct SeenVersion {
 pub(super) struct Novelty {
     /// It is the newest for its host and service.
     pub(super) is_fresh: bool,
-    /// What it adds to our knowledge of an opening.
+    /// What it adds to our knowledge of a cluster trip.
     pub(super) of_trip: Option<TripNews>,
 }
 
-/// News about an opening; greater is more urgent.
+/// News about a cluster trip; greater is more urgent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum TripNews {
     /// A probe's claim or result.
     Probe,
-    /// A new opening or phase, one of the first joins, or the trip of a host's own breaker.
+    /// A new cluster trip or phase, one of the first joins, or the trip of a host's own breaker.
     Trip,
 }
 
@@ -53,15 +53,15 @@ struct LruMap<K, V> {
     touched: u64,
 }
 
-/// The known openings of one service.
+/// The known cluster trips of one service.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct SeenTrips {
     trips: BTreeMap<u64, SeenTrip>,
-    /// When news last arrived of an opening that refuses calls.
+    /// When news last arrived of a cluster trip that rejects calls.
     rejected_at: Option<MonoTime>,
 }
 
-/// What is known about one opening.
+/// What is known about one cluster trip.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct SeenTrip {
     /// One bit for each phase seen.
@@ -87,18 +87,18 @@ impl SeenAlerts {
         let key = (host.clone(), digest.service.clone());
         let known = self.newest.find(&key).copied();
         let is_fresh = known.is_none_or(|known| known.version < version);
-        let stands = digest.flags.tripped;
+        let is_tripped = digest.flags.tripped;
         if is_fresh {
-            *self.newest.touch(key) = SeenVersion { version, stands };
+            *self.newest.touch(key) = SeenVersion { version, is_tripped };
         }
-        let has_tripped = is_fresh && stands && !known.is_some_and(|known| known.stands);
+        let has_tripped = is_fresh && is_tripped && !known.is_some_and(|known| known.is_tripped);
         let reported = digest
             .participation
             .and_then(|participation| self.services.touch(digest.service.clone()).take(host, &participation, now));
         Novelty { is_fresh, of_trip: reported.max(has_tripped.then_some(TripNews::Trip)) }
     }
 
-    /// Returns when news last arrived of an opening that refuses calls to the service.
+    /// Returns when news last arrived of a cluster trip that rejects calls to the service.
     pub(super) fn rejected_at(&self, service: &ServiceName) -> Option<MonoTime> {
         self.services.find(service)?.rejected_at
     }
@@ -190,16 +190,16 @@ impl<K: Ord + Clone, V: Default> LruMap<K, V> {
 /// rest none is.
 pub(super) const NEWEST_MAX: usize = 16_384;
 
-/// Most services whose openings are remembered: twice as many as an agent publishes.
+/// Most services whose cluster trips are remembered: twice as many as an agent publishes.
 pub(super) const SERVICES_MAX: usize = 1_024;
 
-/// Most openings of one service: the current one, its successor, and one left on each side of a partition.
+/// Most cluster trips of one service: the current one, its successor, and one left on each side of a partition.
 pub(super) const TRIPS_MAX: usize = 4;
 
-/// Joins relayed per opening: a host whose own calls fail follows two others.
+/// Joins relayed per cluster trip: a host whose own calls fail follows two others.
 pub(super) const JOINS_RELAYED: usize = 2;
 
-/// Most hosts whose good probes are tracked per opening. A few probes run each second, and a few good ones end it.
+/// Most hosts whose good probes are tracked per cluster trip. A few probes run each second, and a few good ones end it.
 pub(super) const PROBERS_MAX: usize = 64;
 
 #[cfg(test)]

@@ -8,7 +8,7 @@ use super::wire::Audience;
 /// The kind of a queued alert, the most urgent first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum AlertKind {
-    /// A new opening or phase, or the trip of a host's own breaker.
+    /// A new cluster trip or phase, or the trip of a host's own breaker.
     Trip,
     /// A failure of our own, sent only to the listeners.
     ListenersOnly,
@@ -62,7 +62,7 @@ impl AlertKind {
 pub(super) const FAN_OUT: usize = 6;
 
 /// Reaches 98 of 100 hosts, which is enough to judge by. It saves a third of the traffic in the first quarter second of
-/// an outage, when every host testifies.
+/// an outage, when every host reports failures.
 pub(super) const FAN_OUT_REPORT: usize = 4;
 
 /// A poll goes to five hosts five times a second, so each host receives 25 a second in a cluster of any size.

@@ -36,7 +36,7 @@ impl Host {
         self.alerts.push(Alert { urgency, digest }, Duration::ZERO, self.now);
     }
 
-    /// Receives testimony from a peer and returns the services with news.
+    /// Receives reports from a peer and returns the services with news.
     fn receive(&mut self, from: u16, told: &[AlertEntry]) -> Vec<String> {
         let mut message = AlertMessage::new(ClusterTag::of("test"));
         told.iter().for_each(|told| message.add(&wire::entry(told.to, &told.peer_report, Duration::ZERO).unwrap()));
@@ -88,7 +88,7 @@ fn failing(name: &str, sequence: u64) -> FailureDigest {
     FailureDigest { sequence, total: 20, failed: 12, ..FailureDigest::of(service(name), StateKind::Closed) }
 }
 
-/// A host in an opening, and the probes it knows of.
+/// A host in a cluster trip, and the probes it knows of.
 fn cluster_trip(name: &str, sequence: u64, number: u64, phase: Phase, probes: Probes) -> FailureDigest {
     let participation = Participation { number, phase, age: Duration::ZERO, probes };
     FailureDigest { sequence, participation: Some(participation), ..FailureDigest::of(service(name), StateKind::Open) }
@@ -128,7 +128,7 @@ fn news_goes_to_six_different_peers_at_once_and_only_once() {
 }
 
 #[test]
-fn testimony_goes_to_four_peers_and_a_place_that_leaves_with_it_to_six() {
+fn a_report_goes_to_four_peers_and_a_trip_update_to_six() {
     for urgency in [Urgency::Failing, Urgency::Lone] {
         let mut me = Host::with_peers(20);
         me.push(urgency, failing("a", 1));
@@ -161,7 +161,7 @@ fn probes_of_many_services_leave_room_for_what_fails() {
 }
 
 #[test]
-fn what_follows_is_gathered_for_a_millisecond_or_two() {
+fn later_alerts_are_batched_for_a_millisecond_or_two() {
     let mut me = Host::with_peers(20);
     me.push(Urgency::Failing, failing("a", 1));
     assert_eq!(me.sent_within(0).len(), FAN_OUT_REPORT);
@@ -177,7 +177,7 @@ fn what_follows_is_gathered_for_a_millisecond_or_two() {
 }
 
 #[test]
-fn what_is_heard_is_told_to_the_driver_and_passed_on_once_older_by_its_stay_but_not_back() {
+fn a_received_alert_is_delivered_aged_and_relayed_once() {
     let mut me = Host::with_peers(20);
     me.push(Urgency::Failing, failing("mine", 1));
     me.sent_within(0);
@@ -187,7 +187,7 @@ fn what_is_heard_is_told_to_the_driver_and_passed_on_once_older_by_its_stay_but_
     let sent = me.sent_within(2);
     assert_eq!(sent.len(), FAN_OUT_REPORT);
     assert!(sent.iter().all(|parcel| parcel.to != address(3) && parcel.to != address(4)));
-    let [passed_on] = &read(&sent[0])[..] else { panic!("one testimony") };
+    let [passed_on] = &read(&sent[0])[..] else { panic!("one report") };
     assert_eq!(passed_on.peer_report.digest, failing("pay", 8));
     let held = passed_on.peer_report.age - told.peer_report.age;
     assert!(held >= Duration::from_millis(1) && held <= Duration::from_millis(2), "{held:?}");
@@ -210,11 +210,11 @@ fn that_a_third_host_joined_is_told_to_the_driver_and_nobody_else() {
 }
 
 #[test]
-fn each_new_place_is_passed_on_whoever_tells_it() {
+fn each_new_trip_update_is_relayed_from_any_sender() {
     let probes =
         |highest, failed, failures, good| Probes { claimed: 0, highest, failed, failures, good, fastest_us: None };
     let at = |phase, probes| cluster_trip("pay", 1, 3, phase, probes);
-    let places = [
+    let updates = [
         open("pay", 1, 3),
         at(Phase::HalfOpen, probes(0, 0, 0, 0)),
         at(Phase::HalfOpen, probes(1, 0, 0, 0)),
@@ -225,7 +225,7 @@ fn each_new_place_is_passed_on_whoever_tells_it() {
         open("pay", 1, 4),
     ];
     let mut me = Host::with_peers(20);
-    for (number, cluster_trip) in (1..).zip(places) {
+    for (number, cluster_trip) in (1..).zip(updates) {
         me.receive(number, &[told_of(number, cluster_trip.clone())]);
         assert_eq!(me.sent_within(10).len(), FAN_OUT, "{:?}", cluster_trip.participation);
         if cluster_trip.participation.is_some_and(|participation| participation.phase == Phase::Closed) {
@@ -241,7 +241,7 @@ fn each_new_place_is_passed_on_whoever_tells_it() {
 }
 
 #[test]
-fn what_speaks_of_ourselves_is_dropped_and_a_higher_number_noted() {
+fn alerts_about_this_host_are_dropped_and_higher_incarnations_noted() {
     let mut me = Host::with_peers(20);
     // The last one is bogus: outnumbering it would leave no number for the next incarnation.
     for incarnation in [4, 5, INCARNATION_MAX + 1] {
@@ -257,13 +257,13 @@ fn what_speaks_of_ourselves_is_dropped_and_a_higher_number_noted() {
 }
 
 #[test]
-fn lone_failures_go_to_all_as_the_whole_cluster_may_and_else_to_those_who_listen_for_all() {
+fn lone_failures_beyond_the_budget_go_only_to_listeners() {
     let mut me = Host::with_peers(19);
     let (mut to_all, mut listeners_only) = (0, BTreeSet::new());
     for sequence in 0..100 {
         me.push(Urgency::Lone, failing("pay", sequence));
         let sent = me.sent_within(1_000);
-        let [told] = &read(&sent[0])[..] else { panic!("one testimony") };
+        let [told] = &read(&sent[0])[..] else { panic!("one report") };
         match told.to {
             Audience::All => to_all += 1,
             Audience::Listeners => listeners_only.extend(sent.iter().map(|parcel| parcel.to)),
@@ -274,7 +274,7 @@ fn lone_failures_go_to_all_as_the_whole_cluster_may_and_else_to_those_who_listen
 }
 
 #[test]
-fn what_listeners_are_told_they_keep_to_themselves() {
+fn listeners_do_not_relay_alerts_meant_for_them() {
     let mut me = Host::with_peers(20);
     let listeners_only = AlertEntry { to: Audience::Listeners, ..told_of(3, failing("pay", 8)) };
     assert_eq!(me.receive(3, &[listeners_only]), ["host-3 pay"]);
@@ -299,7 +299,7 @@ fn when_the_budget_is_used_up_listeners_still_hear_of_every_failure() {
 }
 
 #[test]
-fn no_datagram_is_longer_than_allowed_and_many_testimonies_take_few() {
+fn many_reports_are_packed_into_few_datagrams_of_limited_size() {
     let mut me = Host::with_peers(20);
     for number in 0..40 {
         me.push(Urgency::Failing, failing(&format!("{number:0>30}"), number));
@@ -311,10 +311,10 @@ fn no_datagram_is_longer_than_allowed_and_many_testimonies_take_few() {
 
 /// Everything fails at once, for ten seconds.
 #[test]
-fn the_budget_holds_gathering_grows_and_places_go_all_the_same() {
+fn under_load_the_budget_holds_and_trip_updates_still_go() {
     let mut me = Host::with_peers(30);
     let (mut sent, mut sequence) = (0, 0);
-    let mut places = Vec::new();
+    let mut updates = Vec::new();
     for milli in 0..10_000_u64 {
         for name in 0..3 {
             sequence += 1;
@@ -325,19 +325,20 @@ fn the_budget_holds_gathering_grows_and_places_go_all_the_same() {
         }
         for parcel in me.sent_within(1) {
             sent += 1;
-            places.extend(read(&parcel).iter().filter_map(|told| told.peer_report.digest.participation.map(|_| milli)));
+            updates
+                .extend(read(&parcel).iter().filter_map(|told| told.peer_report.digest.participation.map(|_| milli)));
         }
     }
     let allowed = u64::from(10 * budget::DATAGRAMS_PER_SECOND + DATAGRAMS_BURST);
     assert!((allowed - 300..=allowed).contains(&sent), "{sent}");
-    assert_eq!(places.len(), 100 * FAN_OUT);
-    let waited = places.iter().map(|milli| milli % 100 - 50).max();
-    assert!(waited <= Some(21), "a place waited {waited:?} ms");
+    assert_eq!(updates.len(), 100 * FAN_OUT);
+    let waited = updates.iter().map(|milli| milli % 100 - 50).max();
+    assert!(waited <= Some(21), "a trip update waited {waited:?} ms");
 }
 
-// A relay skips the sender, so opening updates from different hosts go to different peers.
+// A relay skips the sender, so trip updates from different hosts go to different peers.
 #[test]
-fn places_of_hundreds_of_services_go_round_within_a_tenth_of_a_second_all_the_time() {
+fn trip_updates_of_hundreds_of_services_are_relayed_within_100_ms() {
     let mut me = Host::with_peers(9);
     let (mut went, mut oldest) = (0, Duration::ZERO);
     for turn in 0..2_000_u64 {
@@ -354,7 +355,7 @@ fn places_of_hundreds_of_services_go_round_within_a_tenth_of_a_second_all_the_ti
 }
 
 #[test]
-fn of_what_waits_for_the_budget_the_newest_word_of_each_host_and_service_goes() {
+fn only_the_newest_queued_report_per_host_and_service_is_sent() {
     let mut me = Host::with_peers(20);
     me.push(Urgency::Failing, failing("a", 1));
     me.sent_within(0);

@@ -149,7 +149,7 @@ mod tests {
     }
 
     #[test]
-    fn who_said_goodbye_is_not_tried_nor_who_is_silent_for_a_week() {
+    fn departed_peers_and_those_silent_for_a_week_are_not_retried() {
         let mut lost = LostPeers::default();
         lost.note(&live(1..=3), at(0));
         lost.note(&[member(1, Liveness::Left), member(2, Liveness::Silent), member(3, Liveness::Live)], at(9));

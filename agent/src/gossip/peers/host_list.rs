@@ -69,8 +69,8 @@ impl<T> HostList<T> {
     }
 
     /// Keeps the hosts for which `stays` is true, and expects the first one next.
-    pub(super) fn retain(&mut self, mut participations: impl FnMut(&HostId, &mut T) -> bool) {
-        self.all.retain_mut(|(host, known)| participations(host, known));
+    pub(super) fn retain(&mut self, mut stays: impl FnMut(&HostId, &mut T) -> bool) {
+        self.all.retain_mut(|(host, known)| stays(host, known));
         self.next = 0;
     }
 

@@ -162,7 +162,7 @@ impl Peer {
                 Ok(KeyValue::Digest { digest, stamp }) => {
                     let age = stamp.age(reading.heartbeat);
                     // Transit may have taken two more intervals. Counts are aged by that much so that they never look
-                    // too fresh; the opening keeps the best estimate of its age.
+                    // too fresh; the cluster trip keeps the best estimate of its age.
                     let spans = aged(&digest.spans, reading.interval.saturating_mul(2));
                     let digest = FailureDigest { spans, ..digest };
                     changed.extend(self.take(PendingDigest { digest, age, read: reading.now }, counters));

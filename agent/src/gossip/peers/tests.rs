@@ -173,7 +173,7 @@ fn a_resent_state_is_read_only_once_its_heartbeat_is_known() {
 }
 
 #[test]
-fn what_a_host_says_of_itself_is_told_when_written_and_in_each_life_anew() {
+fn host_status_is_delivered_on_change_and_for_each_incarnation() {
     let (mut cluster, mut b) = (Cluster::new(), Somebody::new("b", 1));
     b.says("eu", &[("pay", 3)]);
     assert_eq!(cluster.turn(&[&b]), ["b.1 in Some(\"eu\") [(ServiceName(\"pay\"), 3)]"]);
@@ -224,7 +224,7 @@ fn value_of(of: &Somebody) -> impl Iterator<Item = NodeValue<'_>> {
 }
 
 #[test]
-fn a_peer_is_live_when_its_heartbeat_moves_and_silent_when_it_has_not_for_long_enough() {
+fn peer_liveness_follows_its_heartbeat() {
     let (mut cluster, mut b) = (Cluster::new(), Somebody::new("b", 1));
     for _ in 0..20 {
         cluster.turn(&[&b]);
@@ -242,7 +242,7 @@ fn a_peer_is_live_when_its_heartbeat_moves_and_silent_when_it_has_not_for_long_e
 }
 
 #[test]
-fn of_a_restarted_peer_only_the_new_life_is_left_in_whatever_order_they_are_seen() {
+fn a_restarted_peer_keeps_only_its_newest_incarnation() {
     for order in [[0, 1], [1, 0]] {
         let mut cluster = Cluster::new();
         let (mut old, mut new) = (Somebody::new("b", 1), Somebody::new("b", 2));
@@ -274,7 +274,7 @@ fn with_a_life_of_a_peer_ends_what_its_pings_and_proxies_said() {
 }
 
 #[test]
-fn who_says_goodbye_has_left_and_speaks_of_nothing() {
+fn a_goodbye_marks_the_peer_left_and_drops_its_reports() {
     let (mut cluster, mut b) = (Cluster::new(), Somebody::new("b", 1));
     b.fails("pay", 1, 7);
     cluster.turn(&[b.beat()]);
@@ -288,7 +288,7 @@ fn who_says_goodbye_has_left_and_speaks_of_nothing() {
 }
 
 #[test]
-fn what_a_silent_peer_said_is_forgotten_after_a_minute_and_told_again_when_it_is_heard() {
+fn a_silent_peers_reports_expire_and_return_when_it_is_heard() {
     let (mut cluster, mut b) = (Cluster::new(), Somebody::new("b", 1));
     b.fails("pay", 1, 7);
     cluster.turn(&[&b]);
@@ -303,7 +303,7 @@ fn what_a_silent_peer_said_is_forgotten_after_a_minute_and_told_again_when_it_is
 }
 
 #[test]
-fn what_bears_our_name_is_no_peer_and_outnumbers_us_only_from_our_number_on() {
+fn a_namesake_is_no_peer_and_outnumbers_only_from_our_incarnation() {
     let mut cluster = Cluster::new();
     let (me, mut former) = (Somebody::new("me", 5), Somebody::new("me", 4));
     former.fails("pay", 1, 7);

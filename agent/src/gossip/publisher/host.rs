@@ -108,14 +108,14 @@ mod tests {
     }
 
     #[test]
-    fn what_does_not_change_is_written_once() {
+    fn an_unchanged_status_is_written_once() {
         assert_eq!(seconds(|_| status(&[("a", 7)])), [0]);
         let hardly = |second: u64| status(&[("a", 100 + u32::try_from(second).unwrap() % 5)]);
         assert_eq!(seconds(hardly), [0], "a few calls more or less are no news");
     }
 
     #[test]
-    fn a_rate_taken_back_does_not_wait_nor_does_a_host_that_becomes_sick_or_deaf() {
+    fn withdrawn_rates_and_outlier_or_isolated_flags_are_written_at_once() {
         let taken_back = |second: u64| if second < 50 { status(&[("a", 7), ("b", 9)]) } else { status(&[("a", 7)]) };
         assert_eq!(seconds(taken_back), [0, 50]);
         for fall in [RoundedStatus { outlier: true, ..status(&[]) }, RoundedStatus { isolated: true, ..status(&[]) }] {
@@ -126,7 +126,7 @@ mod tests {
     }
 
     #[test]
-    fn what_hurries_all_the_time_is_written_once_a_second() {
+    fn constant_urgent_changes_are_written_once_a_second() {
         let mut writing = HostWriting::default();
         writing.restart(at(0));
         let mut written = 0;

@@ -86,9 +86,9 @@ fn withdrawals_and_states_go_before_counts_and_counts_in_turn() {
     assert_eq!(writes(&mut publisher, later), ["-b", "d", "c", "a"]);
 }
 
-/// Probes change a service's opening every second.
+/// Probes change a service's cluster trip every second.
 #[test]
-fn places_that_change_all_the_time_leave_room_for_others() {
+fn constantly_changing_digests_leave_room_for_others() {
     let mut publisher = publisher();
     let names = ["a", "b", "c", "d", "e", "f"];
     let mut last = BTreeMap::<String, u64>::new();
@@ -122,9 +122,9 @@ fn counts_alone_are_written_every_other_second_and_of_one_service_a_second() {
 }
 
 #[test]
-fn another_place_in_an_opening_is_no_mere_count() {
+fn a_change_of_participation_is_written_at_once() {
     let mut publisher = publisher();
-    let place = |phase, highest| {
+    let in_trip = |phase, highest| {
         let probes = Probes { highest, ..Probes::default() };
         FailureDigest {
             participation: Some(Participation { number: 3, phase, age: Duration::ZERO, probes }),
@@ -133,9 +133,13 @@ fn another_place_in_an_opening_is_no_mere_count() {
     };
     let tripped =
         FailureDigest { flags: Flags { tripped: true, ..Flags::default() }, ..digest("a", StateKind::Open, 1) };
-    let places =
-        [digest("a", StateKind::Open, 1), place(Phase::Open, 0), place(Phase::HalfOpen, 0), place(Phase::HalfOpen, 1)];
-    for told in places.into_iter().chain([tripped]) {
+    let digests = [
+        digest("a", StateKind::Open, 1),
+        in_trip(Phase::Open, 0),
+        in_trip(Phase::HalfOpen, 0),
+        in_trip(Phase::HalfOpen, 1),
+    ];
+    for told in digests.into_iter().chain([tripped]) {
         publisher.recent.clear();
         publisher.want(&published([told]), at(10));
         assert_eq!(writes(&mut publisher, at(10)), ["a"]);
@@ -179,7 +183,7 @@ fn a_digest_that_waited_is_told_as_old_as_it_is_by_then() {
 }
 
 #[test]
-fn as_many_services_are_published_as_allowed_and_those_that_refuse_are_not_left_out() {
+fn published_services_are_limited_and_rejecting_ones_come_first() {
     let names = (0..=PUBLISHED_MAX).map(|number| format!("{number:04}"));
     let closed: Vec<_> = names.map(|name| digest(&name, StateKind::Closed, 1)).collect();
     let mut publisher = publisher();

@@ -144,7 +144,7 @@ fn a_higher_incarnation_of_our_own_name_needs_no_heartbeat() {
 }
 
 #[test]
-fn what_chitchat_has_forgotten_returns_only_with_a_new_heartbeat() {
+fn a_forgotten_member_returns_only_with_a_new_heartbeat() {
     let mut roster = Roster::new(id(0, 1), SILENT);
     roster.admit(sender(), vec![listed(id(1, 1), 7)], at(0));
     roster.reconcile(&BTreeMap::from([(id(0, 1), ())]));
@@ -153,7 +153,7 @@ fn what_chitchat_has_forgotten_returns_only_with_a_new_heartbeat() {
 }
 
 #[test]
-fn a_peer_is_not_sent_the_state_of_dead_incarnations_that_it_does_not_list() {
+fn dead_incarnations_are_not_sent_to_peers_that_lack_them() {
     let mut roster = Roster::new(id(0, 1), SILENT);
     roster.admit(sender(), vec![listed(id(1, 1), 7)], at(0));
     roster.admit(sender(), vec![listed(id(2, 1), 7)], at(1));

@@ -58,13 +58,13 @@ async fn the_largest_digest_told_is_measured_on_both_planes() {
     tokio::time::sleep(Duration::from_secs(1)).await;
     a.alert(Urgency::Trip, cluster_trip(7, 3));
     b.until(|seen| seen.heard("a", "payments")).await;
-    // To whom, host of one letter, incarnation and age; a name of eight letters; the digest with its stay.
+    // To whom, host of one letter, incarnation and age; a name of eight letters; the digest with its participation.
     assert_eq!(a.counted("gossip_digest_bytes_max"), 1 + 2 + 1 + 1 + 9 + 33);
     let name = "s".repeat(100);
     a.publish([digest(&name, StateKind::Open, 20, 12)]);
     b.until(|seen| seen.heard("a", &name)).await;
     let largest = a.counted("gossip_digest_bytes_max");
-    // A digest without a stay has 26 bytes, and when it was made has three to fifteen.
+    // A digest without a participation has 26 bytes, and when it was made has three to fifteen.
     assert!((100 + 26 + 3..=100 + 26 + 15).contains(&largest), "{largest}");
     assert_eq!(c.counted("gossip_digest_bytes_max"), 1 + 2 + 1 + 1 + 9 + 33, "it passed on what it heard");
 }
@@ -98,7 +98,7 @@ fn effects(agent: &Agent) -> [u64; 4] {
 }
 
 #[tokio::test(start_paused = true)]
-async fn recorded_alerts_do_nothing_when_they_are_played_again_now_or_to_the_next_life() {
+async fn replayed_alerts_have_no_effect_before_or_after_a_restart() {
     let fabric = Fabric::default();
     fabric.record();
     let [mut a, mut b, mut c] = Agent::three(&fabric, Some(&key(1)));
@@ -166,7 +166,7 @@ async fn forged_cut_long_and_random_datagrams_do_nothing_and_get_no_answer() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_somebody_with_the_key_sends_that_is_no_alert_is_counted_and_nothing_else() {
+async fn malformed_alerts_with_a_valid_key_are_only_counted() {
     let fabric = Fabric::default();
     let mut agents = Agent::given(&fabric, 2, Some(&key(1)));
     let insider = Insider::new(&fabric, key(1));
@@ -200,7 +200,7 @@ async fn a_host_that_was_away_drops_what_came_meanwhile() {
 
 /// As above, with an alert pending during the pause. All hosts are paused here, so the receivers drop it.
 #[tokio::test(start_paused = true)]
-async fn what_a_host_had_to_tell_when_it_was_away_for_three_seconds_is_told_and_after_more_it_is_not() {
+async fn alerts_are_dropped_after_a_pause_of_over_three_seconds() {
     for (away, sent, late) in [(3_000, 1, 0), (3_001, 0, 1)] {
         let fabric = Fabric::default();
         let mut agents = Agent::given(&fabric, 2, Some(&key(1)));
@@ -230,7 +230,7 @@ async fn a_dead_alert_task_is_noticed_and_comes_back_with_gossip() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_host_says_of_itself_where_it_is_how_often_it_calls_and_when_it_is_sick() {
+async fn a_host_publishes_its_zone_call_rates_and_outlier_flag() {
     let fabric = Fabric::default();
     let [a, mut b, _c] = Agent::three(&fabric, Some(&key(1)));
     let zone = b.until(|seen| seen.statuses.get("a").cloned()).await;

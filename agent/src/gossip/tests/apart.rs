@@ -90,7 +90,7 @@ async fn a_cut_of_an_hour_heals_within_seconds_without_a_living_seed() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn who_said_goodbye_is_not_sought() {
+async fn a_departed_peer_is_not_contacted() {
     let fabric = Fabric::default();
     let [a, mut b, c] = Agent::three(&fabric, Some(&key(1)));
     b.until(|seen| seen.live(["a", "c"])).await;

@@ -15,7 +15,7 @@ pub(crate) struct WireDrill {
     plan: Option<WirePlan>,
     is_drilled: bool,
     stage: WireStage,
-    /// Total, failed and refused calls.
+    /// Total, failed and rejected calls.
     calls: [u64; 3],
     opened_ms: Option<u64>,
     back_ms: Option<u64>,

@@ -76,7 +76,7 @@ fn a_service_includes_the_hosts_that_recorded_only_its_instances() {
 }
 
 #[test]
-fn what_one_host_tells_apart_stays_apart() {
+fn separate_incidents_of_one_host_are_not_merged() {
     let told = vec![report(1_000, "a", 0, Some(500)), report(2_000, "a", 0, Some(500))];
     assert_eq!(merge_overlapping(vec![told.clone()]), told);
 }

@@ -65,7 +65,7 @@ struct Responder {
 /// How an instance is ejected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CheckMode {
-    /// It is marked down while it or its service is refused.
+    /// It is marked down while calls to it or to its service are rejected.
     Hard,
     /// It keeps a weight of 1 % unless an operator has forced it open, and its service's state does not apply. So the
     /// last replies of an agent that has died cannot leave a backend without servers.
@@ -117,7 +117,7 @@ impl Responder {
         let weight = next(&mut weights, Instant::now(), service.as_str(), guidance.as_ref());
         let is_forced = guidance.as_ref().is_some_and(|guidance| guidance.own_state == StateKind::ForcedOpen);
         let weight = if is_soft && !is_forced { weight.max(spread).max(1) } else { weight };
-        // Only a refusal marks the server down. With the weight zero, it keeps its sticky sessions.
+        // Only a rejection marks the server down. With the weight zero, it keeps its sticky sessions.
         Ok(line(weight.min(balanced), guidance.as_ref().filter(|_| weight == 0)))
     }
 

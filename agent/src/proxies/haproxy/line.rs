@@ -6,8 +6,8 @@
 use crate::core::breaker::state::StateKind;
 use crate::core::proxy::Guidance;
 
-/// Formats the reply for a weight in percent. An unknown service is up: no reply would leave a server down that was
-/// refused before the agent forgot it.
+/// Formats the reply for a weight in percent. An unknown service is up: no reply would leave a server down whose calls
+/// were rejected before the agent forgot it.
 pub(super) fn line(weight: u32, guidance: Option<&Guidance>) -> String {
     let Some(guidance) = guidance.filter(|_| weight == 0) else { return format!("up {weight}%\n") };
     let state = match guidance.state {
@@ -16,11 +16,11 @@ pub(super) fn line(weight: u32, guidance: Option<&Guidance>) -> String {
         StateKind::ForcedOpen => "forced open",
         StateKind::Closed | StateKind::Ramping | StateKind::Disabled | StateKind::MetricsOnly => "refused",
     };
-    let Some(refusal) = &guidance.rejection else { return format!("down #{state}\n") };
+    let Some(rejection) = &guidance.rejection else { return format!("down #{state}\n") };
     // A newline in an operator's reason would end the reply.
     let reason: String =
-        refusal.reason.chars().map(|c| if c.is_control() { ' ' } else { c }).take(REASON_MAX).collect();
-    match refusal.retry_after {
+        rejection.reason.chars().map(|c| if c.is_control() { ' ' } else { c }).take(REASON_MAX).collect();
+    match rejection.retry_after {
         Some(after) => format!("down #{state}: {reason}, retry in {}s\n", after.as_millis().div_ceil(1_000)),
         None => format!("down #{state}: {reason}\n"),
     }
@@ -55,7 +55,7 @@ mod tests {
     }
 
     #[test]
-    fn a_refusal_says_why_and_for_how_long_on_one_line() {
+    fn a_rejection_gives_its_reason_and_duration_on_one_line() {
         let open = rejected(StateKind::Open, "10 failures in a row (limit 10)", Some(Duration::from_millis(11_001)));
         assert_eq!(open, "down #open: 10 failures in a row (limit 10), retry in 12s\n");
         assert_eq!(rejected(StateKind::HalfOpen, "3 probes out", None), "down #half-open: 3 probes out\n");
@@ -64,7 +64,7 @@ mod tests {
     }
 
     #[test]
-    fn what_may_go_is_up_with_its_weight() {
+    fn an_allowed_server_is_up_with_its_weight() {
         let state = StateKind::Ramping;
         let guidance = Guidance {
             state,

@@ -139,7 +139,7 @@ impl StatsSnapshot {
             errors
                 .entry(backend)
                 .and_modify(|errors| *errors = errors.saturating_sub(passed.failures() - passed.hung + passed.silent));
-            // HAProxy fails over by itself, and a trip would refuse the calls that the standby can serve.
+            // HAProxy fails over by itself, and a trip would reject the calls that the standby can serve.
             if now.checked.contains(*server) && now.with_standby.contains(backend) {
                 passed.unconnected = 0;
             }
@@ -318,12 +318,12 @@ impl StatsColumns {
     /// Finds them in the first line of an answer.
     fn find(head: &str) -> Option<Self> {
         let head: Vec<&str> = head.strip_prefix("# ")?.trim_end().split(',').collect();
-        let mut places = [0; NAMES.len()];
-        for (index, name) in places.iter_mut().zip(NAMES) {
+        let mut indices = [0; NAMES.len()];
+        for (index, name) in indices.iter_mut().zip(NAMES) {
             *index = head.iter().position(|title| *title == name)?;
         }
         let balancing = ["algo", "act", "weight"].map(|name| head.iter().position(|title| *title == name));
-        Some(Self { required: places, balancing })
+        Some(Self { required: indices, balancing })
     }
 
     /// The server of a line, and its counters.

@@ -42,7 +42,7 @@ struct WeightStep {
 }
 
 impl Weights {
-    /// Returns the weight to send now; 0 if calls are refused. `guidance` is `None` for an unknown service.
+    /// Returns the weight to send now; 0 if calls are rejected. `guidance` is `None` for an unknown service.
     pub(super) fn next(&mut self, now: Instant, service: &str, guidance: Option<&Guidance>) -> u32 {
         let last = self.sent.get(service).copied().filter(|sent| sent.is_fresh(now));
         let step = last.and_then(|sent| sent.step);
@@ -50,7 +50,8 @@ impl Weights {
         self.remember(service, SentWeight { weight, step, asked: now });
         let instances = format!("{service}/");
         if weight == ALL && last.is_some_and(|sent| sent.weight == 0) {
-            // The instances were refused only because of their service, so they return at once with it.
+            // Calls to the instances were rejected only because of their service, so the instances return at once with
+            // it.
             self.sent.retain(|name, _| !name.starts_with(&instances));
         }
         let instances = self.sent.range(instances.clone()..).take_while(|(name, _)| name.starts_with(&instances));
@@ -89,7 +90,7 @@ fn by_itself(now: Instant, guidance: &Guidance, last: Option<WeightStep>) -> (u3
         (StateKind::Open | StateKind::HalfOpen | StateKind::ForcedOpen, Some(_)) => return (share.min(spared), None),
         // There was no trip, so the weight does not start small.
         (StateKind::Closed | StateKind::Ramping, _) if guidance.is_limited => false,
-        // What a ramp refuses are the calls beyond its share.
+        // A ramp rejects only the calls beyond its share.
         (StateKind::HalfOpen | StateKind::Ramping, _) => true,
         // Its wait is over, so the next calls are probes.
         (StateKind::Open, None) if share == ALL => true,

@@ -1,7 +1,7 @@
 //! Publishes the gates: empty files that nginx tests for before each call, in place of asking the agent.
 //!
-//! nginx assigns each request to one of nine slots, which get 1/2, 1/4, … 1/256 and 1/256 of the requests. It refuses
-//! the request if the file `SERVICE SLOT` exists, so a set of files refuses any share in steps of 1/256. While the file
+//! nginx assigns each request to one of nine slots, which get 1/2, 1/4, … 1/256 and 1/256 of the requests. It rejects
+//! the request if the file `SERVICE SLOT` exists, so a set of files rejects any share in steps of 1/256. While the file
 //! `SERVICE watch` exists, nginx reports the start of each call.
 //!
 //! nginx reaches the files through a link named after the current second. The agent creates these links just ahead of
@@ -40,7 +40,7 @@ pub(super) struct GatePublisher {
 /// The contents of the directory.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct Contents {
-    /// For each name, the refused share in 256ths.
+    /// For each name, the rejected share in 256ths.
     rejected: BTreeMap<String, u16>,
     links: BTreeSet<String>,
 }
@@ -190,15 +190,15 @@ fn is_safe_path(name: &str) -> bool {
     name.len() <= FILE_NAME_MAX && !name.contains('\0') && name.split('/').all(|part| !matches!(part, "" | "." | ".."))
 }
 
-/// Converts an allowed share to refused 256ths. Any share above zero lets some calls pass.
+/// Converts an allowed share to rejected 256ths. Any share above zero lets some calls pass.
 fn rejected_parts(allowed: Rate) -> u16 {
     u16::try_from(allowed.rest().ppm() * u32::from(PARTS) / Rate::ALL.ppm()).unwrap_or(PARTS)
 }
 
 /// Returns the suffixes of the files of a service.
-fn suffixes(refused: u16) -> BTreeSet<&'static str> {
+fn suffixes(rejected: u16) -> BTreeSet<&'static str> {
     let slots = ["1", "2", "3", "4", "5", "6", "7", "8", "9"].into_iter().zip(1..);
-    let closed = slots.filter(|(_, slot)| refused == PARTS || refused & (PARTS >> slot) != 0);
+    let closed = slots.filter(|(_, slot)| rejected == PARTS || rejected & (PARTS >> slot) != 0);
     closed.map(|(suffix, _)| suffix).chain(["watch"]).collect()
 }
 

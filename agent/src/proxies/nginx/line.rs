@@ -66,7 +66,7 @@ pub fn read(datagram: &str, mut on_alias: impl FnMut(&str, &ServiceName)) -> Opt
             entries.push(LogEntry::Gated(Some(service)));
             continue;
         }
-        // The cache has served a refused call, or a later `if` has undone the refusal.
+        // The cache has served a rejected call, or a later `if` has undone the rejection.
         let earlier = if earlier == REJECTED { "" } else { earlier };
         // If the next location began with the same groups, this one did not proxy.
         let has_proxied =

@@ -35,7 +35,7 @@ pub(super) struct Run<'a> {
     probe_shift: u32,
     /// Each call's end time, index and permit.
     in_flight: BinaryHeap<Reverse<(u64, usize, Option<PermitId>)>>,
-    /// The calls refused since the trip; `None` while the breaker is closed.
+    /// The calls rejected since the trip; `None` while the breaker is closed.
     trip: Option<Tally>,
     /// The counts since [`Run::play`] last returned.
     tally: Tally,
@@ -134,13 +134,13 @@ impl<'a> Run<'a> {
 
     fn reject(&mut self, now_ms: u64, index: usize) {
         let saved_ms = self.took_ms(index).saturating_sub(now_ms - self.began_ms(index));
-        let refused = match self.scored.scores[index] {
+        let rejected = match self.scored.scores[index] {
             Score::Good => Tally { lost: 1, ..Tally::default() },
             Score::Bad(_) => Tally { spared: 1, saved_ms, ..Tally::default() },
             Score::Neutral => Tally::default(),
         };
-        self.tally += refused;
-        self.trip.iter_mut().for_each(|trip| *trip += refused);
+        self.tally += rejected;
+        self.trip.iter_mut().for_each(|trip| *trip += rejected);
     }
 
     fn end(&mut self, now_ms: u64, index: usize, permit: Option<PermitId>) {

@@ -27,7 +27,7 @@ pub struct ScoredCalls<'a> {
     pub(super) scores: Vec<Score>,
 }
 
-/// The calls that were worth refusing, by cause.
+/// The calls that were worth rejecting, by cause.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct BadCalls {
     /// Failures and timeouts.
@@ -41,7 +41,7 @@ pub struct BadCalls {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Score {
-    /// The service answered, so refusing the call loses it.
+    /// The service answered, so rejecting the call loses it.
     Good,
     Bad(Cause),
     /// The call says nothing about the service: its caller left early, or the policy ignores its kind of failure.

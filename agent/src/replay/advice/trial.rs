@@ -17,15 +17,15 @@ use crate::core::breaker::REJECTIONS_PER_PROBE;
 pub struct Verdict {
     /// Bad calls that would still have been made.
     pub failed: u64,
-    /// Bad calls that would have been refused.
+    /// Bad calls that would have been rejected.
     pub spared: u64,
-    /// Good calls that would have been refused, or cut short by the policy's timeout.
+    /// Good calls that would have been rejected, or cut short by the policy's timeout.
     pub lost: u64,
     /// The time that callers would not have spent on bad calls; `None` if the calls have no durations.
     pub waiting_saved_ms: Option<u64>,
     /// How often the breaker would have tripped.
     pub trips: u64,
-    /// Trips that refused more good calls than bad ones.
+    /// Trips that rejected more good calls than bad ones.
     pub false_trips: u64,
     /// The failed calls plus twice the lost ones.
     pub cost: f64,
@@ -149,7 +149,7 @@ fn draws_for(branched_calls: usize, samples: usize) -> usize {
     }
 }
 
-/// A lost call is an error that the breaker itself causes, so it costs more than a failed one. With two, refusing pays
+/// A lost call is an error that the breaker itself causes, so it costs more than a failed one. With two, rejecting pays
 /// once two thirds of the calls fail.
 const LOST_WEIGHT: u64 = 2;
 

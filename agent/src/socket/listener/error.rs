@@ -43,7 +43,7 @@ pub enum BindError {
         path: PathBuf,
         source: io::Error,
     },
-    /// None of several places can be used.
+    /// None of several locations can be used.
     #[error("no usable location for the socket: {}", list(tried))]
     NoLocation {
         /// The error for each location.

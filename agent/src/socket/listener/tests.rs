@@ -93,7 +93,7 @@ async fn a_stale_socket_is_replaced() {
 }
 
 #[tokio::test]
-async fn what_is_not_a_stream_socket_is_never_removed() {
+async fn only_a_stream_socket_is_ever_removed() {
     let scratch = Scratch::new();
     let location = scratch.location();
     let target = scratch.0.path().join("target");
@@ -228,7 +228,7 @@ async fn a_directory_that_is_gone_comes_back_as_it_was() {
 }
 
 #[tokio::test]
-async fn what_stands_where_the_file_was_stays_and_the_socket_comes_back_after_it() {
+async fn a_replaced_socket_is_rebound_only_once_its_path_is_free() {
     let scratch = Scratch::new();
     let location = scratch.location();
     let mut socket = UnixSocket::bind(&location, OWN).unwrap();
@@ -294,7 +294,7 @@ async fn the_longest_path_is_bound_and_one_byte_more_is_a_clear_error() {
 }
 
 #[tokio::test]
-async fn a_private_directory_is_made_for_us_alone_and_a_shared_one_for_all_to_pass() {
+async fn private_and_shared_directories_get_their_modes() {
     let scratch = Scratch::new();
     let private = scratch.location_within("private", Directory::Private);
     let one = UnixSocket::bind(&private, OWN).unwrap();
@@ -350,7 +350,7 @@ async fn as_root_a_private_directory_of_another_user_is_refused() {
 }
 
 #[tokio::test]
-async fn the_first_place_that_can_be_written_is_taken() {
+async fn the_first_writable_location_is_used() {
     let scratch = Scratch::new();
     let nowhere = scratch.location_within("missing/deeper", Directory::Shared);
     let not_a_directory = {
@@ -359,12 +359,12 @@ async fn the_first_place_that_can_be_written_is_taken() {
     };
     let good = scratch.location_within("good", Directory::Private);
     let spare = scratch.location_within("spare", Directory::Private);
-    let places = [nowhere.clone(), not_a_directory.clone(), good.clone(), spare.clone()];
-    let socket = UnixSocket::bind_first(&places, OWN).unwrap();
+    let locations = [nowhere.clone(), not_a_directory.clone(), good.clone(), spare.clone()];
+    let socket = UnixSocket::bind_first(&locations, OWN).unwrap();
     assert_eq!(socket.path(), good.path);
 
     // A live agent is not a reason to start another one elsewhere.
-    let refusal = UnixSocket::bind_first(&places, OWN).unwrap_err();
+    let refusal = UnixSocket::bind_first(&locations, OWN).unwrap_err();
     assert!(matches!(refusal, BindError::Live { .. }), "{refusal}");
     assert!(!spare.path.exists());
 

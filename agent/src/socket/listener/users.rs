@@ -92,7 +92,7 @@ mod tests {
     }
 
     #[test]
-    fn where_some_are_not_the_number_that_stands_for_them_is_nobody() {
+    fn the_overflow_uid_of_a_partial_map_names_no_user() {
         let container = "0 100000 65536\n";
         for (map, overflow, nobody) in [
             (container, "65534\n", 65_534),

@@ -90,7 +90,7 @@ async fn connections_are_numbered_in_order_and_no_number_is_used_twice() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn as_many_connections_as_allowed_are_welcome_and_one_more_is_told_that_the_agent_is_full() {
+async fn a_connection_beyond_the_limit_is_greeted_with_full() {
     let (links, _diary) = stand_in();
     let running = start(links);
     let mut clients = Vec::new();
@@ -220,7 +220,7 @@ async fn a_server_that_stops_takes_nobody_more_and_ends_when_its_sessions_have_a
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_session_that_waits_for_an_answer_in_vain_is_cut_off_and_the_driver_told() {
+async fn shutdown_cuts_off_an_unanswered_session_and_tells_the_driver() {
     let (links, mut diary) = stand_in();
     let running = start(links);
     let mut client = Client::welcome(running.connect()).await;

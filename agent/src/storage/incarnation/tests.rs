@@ -14,7 +14,7 @@ fn unused_path() -> TempPath {
 }
 
 #[test]
-fn it_follows_the_clock_and_outruns_one_that_stands_or_steps_back() {
+fn incarnation_follows_the_clock_and_grows_even_if_it_does_not() {
     let file = unused_path();
     assert_eq!(next(&file, 1_000).unwrap(), 1_000);
     assert_eq!(next(&file, 2_000).unwrap(), 2_000);

@@ -109,7 +109,7 @@ async fn a_peer_that_misses_one_round_keeps_its_report() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_lost_question_is_repeated_and_a_dead_peer_delays_a_view_by_less_than_a_second() {
+async fn lost_questions_are_retried_and_dead_peers_cost_under_a_second() {
     for (lost, answered) in [(5, 8), (1, 0)] {
         let ((mailbox, _), began) = (peers(ReportPage::default(), lost), Instant::now());
         let round = Arc::new(Rounds::default()).latest(&Surveyor::new(&mailbox), &Scope::Services, &roster(8)).await;

@@ -35,9 +35,9 @@ impl CallTally {
 
 impl fmt::Display for CallTally {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let [good, failed, refused] =
+        let [good, failed, rejected] =
             [&self.good, &self.failed, &self.rejected].map(|count| count.load(Ordering::Relaxed));
-        writeln!(f, "{good} calls succeeded, {failed} failed, and {refused} were rejected.")
+        writeln!(f, "{good} calls succeeded, {failed} failed, and {rejected} were rejected.")
     }
 }
 

@@ -22,7 +22,7 @@ fn request(check: &str, instance: &str) -> String {
 }
 
 #[test]
-fn the_host_header_defaults_to_the_address_and_the_server_name_to_the_host_header() {
+fn host_header_and_server_name_have_defaults() {
     for (check, instance, expected) in [
         ("http: 'http://web'", "a", "web 80 web / plain"),
         ("http: 'HTTPS://web:443?deep=1#top'", "a", "web 443 web /?deep=1 web"),

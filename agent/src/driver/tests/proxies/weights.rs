@@ -226,7 +226,7 @@ fn a_dead_instance_stays_out_if_its_siblings_only_become_slower() {
 }
 
 #[test]
-fn an_open_instance_gets_a_part_of_the_spread_unless_its_policy_sets_a_wait() {
+fn an_open_instance_gets_some_spread_unless_recovery_timeout_is_set() {
     for (policy, growth_ms, spread) in [("", 200_u64, 100), ("", 0, 0), ("recovery_timeout: 30s", 200, 0)] {
         let mut balancer = Balancer::<3>::healthy(HAPROXY, &format!("degraded_mode: off, {policy}"));
         let mut guidance = |second: u64| {

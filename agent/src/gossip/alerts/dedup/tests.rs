@@ -40,25 +40,25 @@ fn is_news(memory: &mut SeenAlerts, host: &str, participation: Option<Participat
     memory.take(&peer_report(host, "pay", 1, participation), MonoTime::START).of_trip.is_some()
 }
 
-/// A testimony that says whether its host's own breaker stands open.
-fn tripped(sequence: u64, stands: bool) -> PeerReport {
+/// A peer report that says whether its host's own breaker has tripped.
+fn tripped(sequence: u64, is_tripped: bool) -> PeerReport {
     let mut peer_report = peer_report("h", "pay", sequence, None);
-    peer_report.digest.flags.tripped = stands;
+    peer_report.digest.flags.tripped = is_tripped;
     peer_report
 }
 
 #[test]
-fn a_hosts_own_trip_is_news_like_a_place_once_each_time_it_trips_and_not_when_told_late() {
+fn each_local_trip_is_news_once_unless_reported_late() {
     let mut memory = SeenAlerts::new();
-    let mut news = |sequence, stands| memory.take(&tripped(sequence, stands), MonoTime::START).of_trip;
+    let mut news = |sequence, is_tripped| memory.take(&tripped(sequence, is_tripped), MonoTime::START).of_trip;
     let told = [(1, false), (2, true), (3, true), (2, true), (4, false), (3, true), (5, true)];
-    let news = told.map(|(sequence, stands)| news(sequence, stands));
+    let news = told.map(|(sequence, is_tripped)| news(sequence, is_tripped));
     let trip = Some(TripNews::Trip);
     assert_eq!(news, [None, trip, None, None, None, None, trip]);
 }
 
 #[test]
-fn as_many_hosts_and_services_are_remembered_as_allowed_and_the_longest_untouched_is_forgotten() {
+fn a_full_memory_evicts_the_least_recently_updated_report() {
     let mut memory = SeenAlerts::new();
     for number in 0..NEWEST_MAX {
         assert!(is_fresh(&mut memory, &number.to_string(), "pay"));
@@ -71,7 +71,7 @@ fn as_many_hosts_and_services_are_remembered_as_allowed_and_the_longest_untouche
 }
 
 #[test]
-fn as_many_services_openings_and_probers_are_remembered_as_allowed() {
+fn remembered_services_trips_and_probers_are_limited() {
     let mut memory = SeenAlerts::new();
     for number in 0..=SERVICES_MAX {
         memory.take(&peer_report("h", &number.to_string(), 1, participation(1, Probes::default())), MonoTime::START);
@@ -103,7 +103,7 @@ fn a_newer_life_is_newer_whatever_its_numbers() {
 }
 
 #[test]
-fn an_opening_and_its_phase_are_more_urgent_news_than_its_probes() {
+fn a_trip_and_its_phase_are_more_urgent_than_its_probes() {
     let mut memory = SeenAlerts::new();
     let mut news = |phase, highest| {
         let probes = Probes { highest, ..Probes::default() };
@@ -111,6 +111,6 @@ fn an_opening_and_its_phase_are_more_urgent_news_than_its_probes() {
         memory.take(&peer_report("h", "pay", 1, participation), MonoTime::START).of_trip
     };
     let told = [(Phase::Open, 0), (Phase::Open, 1), (Phase::HalfOpen, 2), (Phase::HalfOpen, 3), (Phase::Open, 3)];
-    let (cluster_trip, probe) = (Some(TripNews::Trip), Some(TripNews::Probe));
-    assert_eq!(told.map(|(phase, highest)| news(phase, highest)), [cluster_trip, probe, cluster_trip, probe, None]);
+    let (trip, probe) = (Some(TripNews::Trip), Some(TripNews::Probe));
+    assert_eq!(told.map(|(phase, highest)| news(phase, highest)), [trip, probe, trip, probe, None]);
 }

@@ -23,7 +23,7 @@ fn named(name: &str, sequence: u64) -> (String, u64) {
 }
 
 #[test]
-fn places_go_first_and_what_is_alike_in_turn() {
+fn trip_updates_go_first_and_equal_kinds_in_order() {
     let mut queue = AlertQueue::default();
     queue.add(AlertKind::Lone, waiting("lone", 1));
     queue.add(AlertKind::Failing, waiting("failing", 2));
@@ -33,7 +33,7 @@ fn places_go_first_and_what_is_alike_in_turn() {
 }
 
 #[test]
-fn what_is_overtaken_keeps_its_turn_and_the_more_urgent_urgency() {
+fn a_replaced_alert_keeps_its_turn_and_the_higher_urgency() {
     let mut queue = AlertQueue::default();
     queue.add(AlertKind::Trip, waiting("a", 1));
     queue.add(AlertKind::Trip, waiting("b", 2));

@@ -15,9 +15,9 @@ use crate::counters::Counters;
 pub(super) struct Cluster {
     pub(super) hosts: Vec<Alerts>,
     pub(super) now: MonoTime,
-    /// When each host learned of another host's testimony about a service.
+    /// When each host learned of another host's report about a service.
     pub(super) heard: BTreeMap<(usize, HostId, ServiceName), MonoTime>,
-    /// How often a host sent a testimony, as a batch.
+    /// How often a host sent a report, as a batch.
     pub(super) told: BTreeMap<(usize, HostId, ServiceName, u64), BTreeSet<MonoTime>>,
     pub(super) datagrams: Vec<u64>,
     pub(super) bytes: u64,

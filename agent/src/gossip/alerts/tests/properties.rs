@@ -30,7 +30,7 @@ fn digests() -> impl Strategy<Value = FailureDigest> {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(64))]
 
-    /// In a network that loses and repeats: all is quiet in the end, and no host sends one testimony in two batches.
+    /// In a network that loses and repeats: all is quiet in the end, and no host sends one report in two batches.
     #[test]
     #[ignore = "needs an optimized build"]
     fn relaying_ends_and_everything_is_passed_on_once(

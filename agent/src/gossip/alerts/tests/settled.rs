@@ -1,9 +1,9 @@
-//! Alerts that are suppressed because the service is already refused: our own failures while we are in the opening, and
-//! peers' failures once the opening has settled.
+//! Alerts that are suppressed because the service has already tripped: our own failures while we are in the cluster
+//! trip, and peers' failures once the cluster trip has settled.
 
 use super::*;
 
-/// Whether a peer's testimony that arrives after `later` is relayed.
+/// Whether a peer's report that arrives after `later` is relayed.
 fn passes_on(mut me: Host, later: Duration) -> bool {
     me.sent_within(later.as_millis().try_into().unwrap());
     assert_eq!(me.receive(4, &[told_of(5, failing("pay", 1))]), ["host-5 pay"], "the driver is always told");
@@ -13,14 +13,14 @@ fn passes_on(mut me: Host, later: Duration) -> bool {
     suppressed == 0
 }
 
-/// A host that has just received an opening update.
-fn told_of_a_place() -> Host {
+/// A host that has just received a trip update.
+fn told_of_a_trip() -> Host {
     let mut me = Host::with_peers(20);
     me.receive(3, &[told_of(3, open("pay", 1, 3))]);
     me
 }
 
-/// A host that has just entered an opening.
+/// A host that has just entered a cluster trip.
 fn in_a_cluster_trip() -> Host {
     let mut me = Host::with_peers(20);
     me.push(Urgency::Trip, open("pay", 1, 3));
@@ -28,7 +28,7 @@ fn in_a_cluster_trip() -> Host {
 }
 
 #[test]
-fn our_own_failures_are_pushed_unless_our_newest_digest_says_that_we_are_in_an_opening() {
+fn own_failures_are_suppressed_during_our_cluster_trip() {
     let mut me = Host::with_peers(20);
     me.alerts.published(&[open("published", 1, 3)].into_iter().collect());
     me.push(Urgency::Trip, open("pushed", 2, 3));
@@ -65,14 +65,14 @@ fn with_what_is_published_our_own_failures_are_left_unsaid_and_told_again() {
 }
 
 #[test]
-fn testimony_of_others_is_passed_on_until_a_place_settled_and_again_when_it_is_no_longer_fresh() {
+fn peer_reports_are_suppressed_while_a_trip_is_settled_and_fresh() {
     for (later, expected) in [(0, true), (499, true), (500, false), (1_999, false), (2_000, true)] {
-        assert_eq!(passes_on(told_of_a_place(), Duration::from_millis(later)), expected, "{later} ms later");
+        assert_eq!(passes_on(told_of_a_trip(), Duration::from_millis(later)), expected, "{later} ms later");
     }
 }
 
 #[test]
-fn in_the_opening_ourselves_we_pass_on_none_after_it_settled_however_long_it_lasts() {
+fn a_participant_suppresses_reports_for_the_whole_settled_trip() {
     for (later, expected) in [(0, true), (499, true), (500, false), (2_000, false), (3_600_000, false)] {
         assert_eq!(passes_on(in_a_cluster_trip(), Duration::from_millis(later)), expected, "{later} ms later");
     }
@@ -82,9 +82,9 @@ fn in_the_opening_ourselves_we_pass_on_none_after_it_settled_however_long_it_las
 }
 
 #[test]
-fn each_later_place_settles_anew_and_a_closed_one_settles_nothing() {
+fn each_new_phase_except_closed_restarts_the_settling_time() {
     let then = |phase| {
-        let mut me = told_of_a_place();
+        let mut me = told_of_a_trip();
         me.sent_within(1_000);
         me.receive(3, &[told_of(3, cluster_trip("pay", 2, 3, phase, Probes::default()))]);
         assert_eq!(me.sent_within(0).len(), FAN_OUT);

@@ -42,7 +42,7 @@ fn of_a_hundred_hosts_99_know_within_ten_milliseconds() {
     assert!(slowest(100, 40, &open("pay", 9, 3), |_| {}) <= Duration::from_millis(10));
 }
 
-/// Nobody is in an opening yet, but it is more than one more failure.
+/// Nobody is in a cluster trip yet, but it is more than one more failure.
 #[test]
 #[ignore = "needs an optimized build"]
 fn one_hosts_own_trip_is_known_as_fast() {
@@ -57,10 +57,10 @@ fn of_a_thousand_hosts_990_know_within_fifteen_milliseconds() {
     assert!(slowest(1_000, 3, &open("pay", 9, 3), |_| {}) <= Duration::from_millis(15));
 }
 
-/// Every host has just seen failures, so the opening update enters a busy network.
+/// Every host has just seen failures, so the trip update enters a busy network.
 #[test]
 #[ignore = "needs an optimized build"]
-fn it_is_as_fast_while_everybody_testifies() {
+fn a_trip_update_spreads_as_fast_while_all_hosts_report() {
     let busy = |cluster: &mut Cluster| {
         for host in 0..30 {
             cluster.push(host, Urgency::Failing, failing("other", 1));
@@ -73,7 +73,7 @@ fn it_is_as_fast_while_everybody_testifies() {
 /// Shows that a fan-out of four is enough. It averages over random draws, because a single one may do worse.
 #[test]
 #[ignore = "needs an optimized build"]
-fn of_a_hundred_hosts_98_hear_testimony_within_twenty_milliseconds() {
+fn a_report_reaches_98_of_100_hosts_within_20_ms() {
     let receive = |seed| {
         let mut cluster = Cluster::new(100, LOSSY, seed);
         cluster.push(0, Urgency::Failing, failing("pay", 9));

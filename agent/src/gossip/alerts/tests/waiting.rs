@@ -16,7 +16,7 @@ fn our_own_news_is_as_much_older_as_it_waited_for_gossip() {
 }
 
 #[test]
-fn what_waited_for_three_seconds_in_the_channel_is_told_and_what_waited_longer_is_counted() {
+fn alerts_over_three_seconds_in_the_channel_are_dropped_and_counted() {
     for urgency in [Urgency::Trip, Urgency::Failing, Urgency::Lone] {
         for (waited, late) in [(WAIT_MAX, 0), (WAIT_MAX + Duration::from_nanos(1), 1)] {
             let mut me = Host::with_peers(20);
@@ -29,7 +29,7 @@ fn what_waited_for_three_seconds_in_the_channel_is_told_and_what_waited_longer_i
 
 /// The process does not run while something is gathered.
 #[test]
-fn what_waited_for_three_seconds_here_is_told_and_what_waited_longer_is_counted() {
+fn alerts_over_three_seconds_in_the_queue_are_dropped_and_counted() {
     for (waited, late) in [(WAIT_MAX, 0), (WAIT_MAX + Duration::from_nanos(1), 1)] {
         let mut me = Host::with_peers(20);
         me.push(Urgency::Failing, failing("a", 1));

@@ -50,7 +50,7 @@ fn a_usual_entry_takes_some_seventy_bytes() {
     let bytes = written(&told(Audience::All, baseline()), Duration::ZERO).unwrap().len();
     let peer_report = FailureDigest { participation: None, ..baseline() };
     let without = written(&told(Audience::All, peer_report), Duration::ZERO).unwrap().len();
-    eprintln!("an entry takes {bytes} bytes, {without} without a place");
+    eprintln!("an entry takes {bytes} bytes, {without} without a participation");
     assert!(bytes <= 75 && without <= 66, "{bytes} {without}");
 }
 
@@ -121,7 +121,7 @@ fn a_message_as_long_as_allowed_is_read_and_one_byte_more_is_not() {
 
 proptest! {
     #[test]
-    fn a_testimony_reads_back_older_by_the_time_it_was_held(digest in digests(), held_us in 0_u64..90_000_000) {
+    fn a_report_reads_back_older_by_the_time_it_was_held(digest in digests(), held_us in 0_u64..90_000_000) {
         for to in [Audience::All, Audience::Listeners] {
             let told = told(to, digest.clone());
             let held = Duration::from_micros(held_us);

@@ -41,7 +41,7 @@ fn a_list_of_a_hundred_hosts_shrinks_to_less_than_a_third() {
 }
 
 #[test]
-fn what_claims_to_grow_beyond_the_longest_message_is_refused() {
+fn decompression_beyond_the_longest_message_is_refused() {
     let fits = [&[WHOLE], &vec![7; MESSAGE_MAX][..]].concat();
     assert!(decompress(&fits).is_ok());
     assert_eq!(decompress(&[&fits[..], &[7]].concat()), Err(Malformed));

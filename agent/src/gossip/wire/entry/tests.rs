@@ -53,22 +53,22 @@ fn the_encoding_stands_still() {
         StateKind::MetricsOnly,
         StateKind::Ramping,
     ];
-    for (place, state) in kinds.into_iter().enumerate() {
+    for (index, state) in kinds.into_iter().enumerate() {
         let bytes = STANDARD_NO_PAD.decode(digest_value(&digest(state), STAMP)).unwrap();
-        let mut expected = vec![7, u8::try_from(place).unwrap(), 251, 184, 11, 20, 12, 0b1_0001];
+        let mut expected = vec![7, u8::try_from(index).unwrap(), 251, 184, 11, 20, 12, 0b1_0001];
         expected.extend([0, 0, 1, 1, 2, 1, 6, 3, 11, 7, 0, 0, 251, 124, 1, 0, 0, 0, 0, 0]);
         expected.extend([251, 132, 3, 251, 80, 195, 7]);
         assert_eq!(bytes, expected);
         assert_eq!(value_bytes(&STANDARD_NO_PAD.encode(&bytes)), bytes.len());
     }
     let participation = |phase| Participation { number: 3, phase, age: Duration::from_millis(9), probes: probes() };
-    for (place, phase) in [Phase::Open, Phase::HalfOpen, Phase::Closed].into_iter().enumerate() {
+    for (index, phase) in [Phase::Open, Phase::HalfOpen, Phase::Closed].into_iter().enumerate() {
         let digest = FailureDigest {
             participation: Some(participation(phase)),
             ..FailureDigest::of(service(), StateKind::Open)
         };
         let bytes = STANDARD_NO_PAD.decode(digest_value(&digest, STAMP)).unwrap();
-        assert_eq!(bytes[20..29], [1, 3, u8::try_from(place).unwrap(), 9, 1, 2, 3, 4, 5]);
+        assert_eq!(bytes[20..29], [1, 3, u8::try_from(index).unwrap(), 9, 1, 2, 3, 4, 5]);
     }
     assert_eq!(digest_key(&service()), "d/payments/10.0.0.5:8080");
     let rates = vec![(service(), 10_000), (ServiceName::parse("payments/10.0.0.6:8080").unwrap(), 7)];
@@ -140,7 +140,7 @@ fn a_malformed_value_is_told_whatever_is_wrong_with_it() {
 }
 
 #[test]
-fn a_zone_as_long_as_allowed_is_taken_and_not_one_byte_more_nor_one_a_terminal_would_obey() {
+fn zones_that_are_too_long_empty_or_unprintable_are_refused() {
     let zone = |text: &str| KeyValue::read(HOST, &host_value(&host(Some(text))));
     assert!(zone(&"z".repeat(LABEL_MAX)).is_ok());
     assert_eq!(zone(&"z".repeat(LABEL_MAX + 1)), Err(Malformed));
@@ -163,7 +163,7 @@ proptest! {
 }
 
 #[test]
-fn who_waits_for_whom_comes_back_and_odd_names_do_not() {
+fn waits_round_trip_and_invalid_ones_are_refused() {
     let waits = |callers: usize, name: &str| -> Waits {
         (0..callers).map(|number| (format!("s{number}").into(), name.into())).collect()
     };

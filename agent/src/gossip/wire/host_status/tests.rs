@@ -19,7 +19,7 @@ fn read(bytes: &[u8]) -> Result<HostStatus, Malformed> {
 
 proptest! {
     #[test]
-    fn a_rate_reads_back_within_a_quarter_and_stays_what_it_is_when_it_is_rounded_again(rate in 1_u32..=u32::MAX) {
+    fn rate_rounding_is_within_a_quarter_and_idempotent(rate in 1_u32..=u32::MAX) {
         let rounded = Octaves::of(rate).unwrap();
         let calls = rounded.calls().unwrap();
         prop_assert!(calls.abs_diff(rate) <= rate / 4 + 1, "{calls} for {rate}");
@@ -42,7 +42,7 @@ proptest! {
 }
 
 #[test]
-fn what_does_not_fit_is_left_out_the_busiest_last() {
+fn the_lowest_rates_are_dropped_first_to_fit() {
     let rates: Vec<_> = (0..RATES_MAX).map(|at| (service(&format!("{:x<40}", at * 7_919)), 1 << (at % 30))).collect();
     let coarse = RoundedStatus::of(&status(rates));
     let (bytes, all) = (coarse.fit(1_500), coarse.fit(usize::MAX));

@@ -59,7 +59,7 @@ async fn ask(port: std::net::SocketAddr, question: &[u8]) -> String {
 }
 
 #[tokio::test]
-async fn what_names_no_service_is_not_answered() {
+async fn an_invalid_service_name_gets_no_answer() {
     let port = port().await;
     let long = "x".repeat(NAME_MAX + 1) + "\n";
     let huge = vec![b'x'; 1 << 20];

@@ -29,7 +29,7 @@ fn told(calls: &[ProxiedCalls]) -> Vec<(&str, bool, u32)> {
 }
 
 #[tokio::test]
-async fn what_is_no_statistics_is_said_and_dropped() {
+async fn malformed_statistics_are_reported_and_dropped() {
     for answer in ["", "\n", "Permission denied\n", "# pxname,svname,scur\n", "HTTP/1.1 400 Bad Request\r\n\r\n"] {
         assert!(matches!(answered(answer).await, Err(StatsError::Strange(_))), "{answer:?}");
     }

@@ -1,4 +1,4 @@
-//! A refused service gets no weight, and a recovering one never more than its share.
+//! A service whose calls are rejected gets no weight, and a recovering one never more than its share.
 
 use super::*;
 use crate::core::proxy::ProxyRejection;
@@ -39,7 +39,7 @@ fn rejected(state: StateKind, percent: u32) -> Guidance {
 }
 
 #[test]
-fn what_is_refused_has_no_weight() {
+fn a_service_that_rejects_calls_has_no_weight() {
     let mut haproxy = Asking::new();
     assert_eq!(haproxy.sent(&rejected(StateKind::Open, 0)), 0);
     assert_eq!(haproxy.sent(&rejected(StateKind::ForcedOpen, 0)), 0);
@@ -73,7 +73,7 @@ fn each_way_back_begins_small() {
 }
 
 #[test]
-fn refusals_that_are_not_enforced_take_no_weight() {
+fn rejections_that_are_not_enforced_take_no_weight() {
     let mut haproxy = Asking::new();
     for (enforced, sent) in [(0, [100, 100, 100, 100]), (10, [90, 91, 91, 92])] {
         let partly = |guidance| Guidance { enforced: Rate::percent(enforced), ..guidance };
@@ -115,7 +115,7 @@ fn a_service_that_an_operator_closes_is_back_at_once() {
 }
 
 #[test]
-fn what_is_remembered_has_an_end() {
+fn remembered_weights_are_limited_and_expire() {
     let (mut weights, now) = (Weights::default(), Instant::now());
     for number in 0..SERVICES_MAX + 5 {
         assert_eq!(weights.next(now, &number.to_string(), Some(&goes(StateKind::HalfOpen, 100))), 10);

@@ -7,10 +7,10 @@ fn gates(shares: &[(&str, u32)]) -> Gates {
 }
 
 #[test]
-fn the_closed_slots_add_up_to_the_refused_share() {
+fn the_closed_slots_add_up_to_the_rejected_share() {
     let parts = |suffix: &str| suffix.parse().map_or(0, |slot: u32| PARTS >> slot.min(8));
-    for refused in 0..=PARTS {
-        assert_eq!(suffixes(refused).into_iter().map(parts).sum::<u16>(), refused);
+    for rejected in 0..=PARTS {
+        assert_eq!(suffixes(rejected).into_iter().map(parts).sum::<u16>(), rejected);
     }
     assert_eq!([0, 1, 500_000, 1_000_000].map(|ppm| rejected_parts(Rate::from_ppm(ppm).unwrap())), [256, 255, 128, 0]);
 }

@@ -30,7 +30,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 300, ..ProptestConfig::default() })]
 
     #[test]
-    fn who_hears_the_same_has_the_same_and_always_a_key(
+    fn rings_converge_and_always_have_a_key(
         changes in prop::collection::vec((0..2_usize, 0..3_u8, 1..6_u32), 0..30),
         heard in prop::collection::vec((0..3_usize, 0..3_usize), 0..20),
     ) {
@@ -86,7 +86,7 @@ fn a_rotation_is_install_use_remove() {
 }
 
 #[test]
-fn keys_of_a_file_are_never_passed_on_and_a_removed_one_does_not_come_back_from_it() {
+fn file_keys_are_never_shared_and_stay_removed() {
     let mut a = ring(&[1, 2]);
     assert!(a.status(true).keys.values().all(|(number, told)| (*number, told) == (0, &SharedKey::Held)));
     a.remove(KeyId(2)).unwrap();
@@ -107,7 +107,7 @@ fn a_removed_key_of_the_file_stays_removed_however_many_follow() {
 }
 
 #[test]
-fn a_removed_key_takes_no_others_place_when_it_comes_back() {
+fn a_full_ring_refuses_to_reinstall_a_removed_key() {
     let mut a = ring(&[1, 2, 3, 4, 5, 6, 7, 8]);
     a.remove(KeyId(8)).unwrap();
     a.install(&key(9)).unwrap();

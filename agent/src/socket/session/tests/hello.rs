@@ -16,7 +16,7 @@ async fn rest(stream: &mut End) -> Vec<u8> {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_client_of_our_version_is_welcome_and_the_driver_hears_of_it_and_of_its_end() {
+async fn a_current_client_is_welcomed_and_reported_to_the_driver() {
     let (client, served) = welcomed().await;
     drop(client);
     served.ended(&[]).await;

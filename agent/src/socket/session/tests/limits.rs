@@ -192,7 +192,7 @@ impl AsyncWrite for Trap {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_session_that_panics_tells_the_driver_that_it_is_gone_and_then_dies_of_it() {
+async fn a_panicking_session_still_tells_the_driver_it_is_gone() {
     let (links, mut diary) = stand_in();
     let (theirs, ours) = connection(ROOM);
     let caller = ClientIdentity { connection: ConnectionId(1), uid: None };

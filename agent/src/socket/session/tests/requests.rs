@@ -65,7 +65,7 @@ async fn a_request_that_asks_for_much_is_the_last_of_its_batch() {
 
 /// Frames of seven bytes, so that more of them fit in one read than may be in flight.
 #[tokio::test(start_paused = true)]
-async fn a_client_has_at_most_so_many_requests_in_flight_and_the_next_waits_for_their_answers() {
+async fn requests_beyond_the_in_flight_limit_wait_for_answers() {
     for (sent, mails) in [(IN_FLIGHT_MAX, vec![IN_FLIGHT_MAX]), (IN_FLIGHT_MAX + 1, vec![IN_FLIGHT_MAX, 1])] {
         let (mut client, served) = welcomed().await;
         client.write(&bytes(0, Request::Cancel { permit: 1 }).repeat(sent)).await;
@@ -88,7 +88,7 @@ async fn a_client_that_closes_its_half_still_gets_its_answers() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_frame_of_the_largest_size_is_read_and_one_byte_more_ends_the_connection() {
+async fn an_oversized_frame_ends_the_connection() {
     let overhead = bytes(1, query("")).len() - 4;
     // From 251 on, the length of the name takes three bytes instead of one.
     let largest = "x".repeat(FRAME_MAX - overhead - 2);
@@ -142,9 +142,9 @@ async fn a_driver_that_drops_the_outbox_ends_the_connection() {
     served.ended(&[Seen::Asked(1, 1)]).await;
 }
 
-/// The driver's mailbox has one place, and the test is the driver.
+/// The driver's mailbox has one slot, and the test is the driver.
 #[tokio::test(start_paused = true)]
-async fn a_full_mailbox_is_answered_busy_and_nothing_more_is_read_until_it_has_room() {
+async fn a_full_mailbox_answers_busy_and_pauses_reading() {
     let (mailbox, mut mails) = mpsc::channel(1);
     let (stream, served) = serve_with_links(ROOM, links(mailbox.clone()));
     let (mut client, connected) = tokio::join!(Client::welcome(stream), mails.recv());

@@ -100,7 +100,7 @@ fn proxy_host_gets_only_the_attempts_after_an_internal_redirect() {
 }
 
 #[test]
-fn calls_that_a_breaker_refused_are_skipped() {
+fn calls_that_a_breaker_rejected_are_skipped() {
     let line = r#"1776852000.000 503 0.000 breakerd_refused "breakerd_refused" "502" "0.000""#;
     for format in [UPSTREAMS.replace("$upstream_addr", "$other"), UPSTREAMS.replace("$proxy_host", "$other")] {
         assert!(read_as(&parsed(&format), line).unwrap_err().contains("answered by the proxy"));
@@ -127,7 +127,7 @@ fn an_assigned_key_must_be_in_some_line() {
 }
 
 #[test]
-fn a_log_level_is_no_status_and_an_address_is_the_last_choice_for_a_host() {
+fn status_skips_log_levels_and_host_prefers_names_to_addresses() {
     check(
         r#"{"ts":1776852000,"status":"info","status_code":503,"host":"192.0.2.1","vhost":"pay"}"#,
         "pay",
