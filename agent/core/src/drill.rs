@@ -3,7 +3,7 @@
 //!
 //! A drill has its own shadow [`Registry`], which also receives the real calls and the reports of the peers' shadow
 //! registries. So its verdict is realistic, yet no injected outcome reaches a real window, peer or metric. On drilled
-//! hosts the shadow registry refuses calls. On the others it only shows what they would do.
+//! hosts the shadow registry rejects calls. On the others it only shows what they would do.
 //!
 //! `plan` validates a drill and chooses its hosts, `run` joins and aborts it together with the peers, and `schedule`
 //! starts the weekly ones.
@@ -147,7 +147,7 @@ impl Drill {
         }
     }
 
-    /// Whether it still does anything to calls.
+    /// Whether the drill still affects calls.
     pub fn is_on(&self) -> bool {
         matches!(self.stage, DrillStage::Failing | DrillStage::Recovering)
     }
@@ -162,7 +162,8 @@ impl Drill {
         now < self.delays_until && self.plan.covers(service)
     }
 
-    /// Takes news about a caller's worker pool. While delayed calls fill it, its rejections are the drill's.
+    /// Records an update on a caller's worker pool. While delayed calls fill the pool, its rejections count as the
+    /// drill's.
     pub fn update_pool(&mut self, context: &mut Context<'_>, service: &str, update: PoolUpdate) {
         if let Ok(Some(slot)) = self.registry.resolve(context, service) {
             self.registry.update_pool(context, slot, update);
@@ -238,7 +239,7 @@ impl Drill {
                 ..call.clone()
             };
             self.note_end(&self.registry.services().interpret(context.now, service, &call, out));
-            // Its lease may be over.
+            // The permit's lease may have expired.
             self.registry.report(context, permit, &call).ok();
         }
         let waited_for_drill = call.outcome == Outcome::Abandoned && out <= delay;
@@ -253,7 +254,7 @@ impl Drill {
             return;
         }
         self.seen.calls += u64::from(calls);
-        // An invalid name was already rejected.
+        // An invalid name was already refused.
         self.registry.report_unasked(context, service, call, calls).ok();
     }
 
@@ -382,7 +383,7 @@ fn aliased(plan: &DrillPlan, digest: FailureDigest) -> Option<FailureDigest> {
     Some(FailureDigest { service: plan.alias(&digest.service)?, ..digest })
 }
 
-/// A service and its instances; calls to more are not drilled.
+/// Enough for one service and its instances. Calls to further names are not drilled.
 const SERVICES_MAX: usize = 256;
 
 /// Libraries report on their pools once a second.

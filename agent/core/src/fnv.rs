@@ -37,7 +37,8 @@ impl Fnv {
 mod tests {
     use super::*;
 
-    /// The values are those of the algorithm's own test suite. Another number would tear a cluster of two builds apart.
+    /// The values are those of the algorithm's own test suite. If two builds computed different hashes, their hosts
+    /// would disagree.
     #[test]
     fn it_is_the_published_hash() {
         let vectors = [("", 0xcbf2_9ce4_8422_2325), ("a", 0xaf63_dc4c_8601_ec8c), ("foobar", 0x8594_4171_f739_67e8)];

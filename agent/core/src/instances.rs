@@ -1,9 +1,10 @@
 //! Weighs the instances that balancers offer as alternatives. A weight moves calls, and rejects none.
 //!
-//! Each bad call beyond what an instance's siblings explain divides its weight by four (`weight`). A weight has no state:
-//! the evidence fades, so a trickle returns by itself, and renews the evidence if the fault remains. Hosts pool their
-//! evidence, so they share that trickle. Weights give way if the healthy instances cannot carry the load (`load` and
-//! `relief`). `health` has each instance's state, and replaces the trickle of a broken one with single tests.
+//! Each bad call beyond what an instance's siblings explain divides its weight by four (`weight`). A weight has no
+//! state of its own. The evidence decays, so an avoided instance gets a trickle of calls again, and those renew the
+//! evidence if the fault remains. Hosts combine their evidence, so they share that trickle. Weights are relaxed if the
+//! healthy instances cannot carry the load (`load` and `relief`). `health` keeps each instance's state, and replaces
+//! the trickle to a broken instance with single test calls.
 //!
 //! Instances are not in the table of services. They need no breaker, and so cannot displace one.
 
@@ -45,7 +46,7 @@ pub use weight::Weight;
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Instances {
     services: BTreeMap<ServiceName, Siblings>,
-    /// The instances of all services.
+    /// The number of instances, over all services.
     tracked: usize,
     deadline: Option<MonoTime>,
     /// When a limit last kept an instance from being weighed.
@@ -68,7 +69,8 @@ impl Instances {
         self.update(now, service, |siblings| siblings.offer(now, instances));
     }
 
-    /// Records whether an overload would reject a library's calls. A balancer without a guard never asks.
+    /// Records whether the overload control could reject a library's calls. It cannot if the balancer is used without a
+    /// guard, because the library then never asks for a permit.
     pub fn record_guard(&mut self, now: MonoTime, service: &str, services: &Services) {
         if let Some(siblings) = self.services.get_mut(service) {
             siblings.can_reject = services.view(service).is_some_and(|of| of.may_limit() && of.is_wanted(now));
@@ -170,9 +172,10 @@ pub fn is_instance(text: &str) -> bool {
     !text.contains('/') && ServiceName::parse_plain(text).is_ok()
 }
 
-/// Of one service: a rollout can replace 1,000 instances several times before the first are forgotten.
+/// The most instances of one service. A rollout can replace 1,000 instances several times before the first are
+/// forgotten.
 pub const SIBLINGS_MAX: usize = 4_000;
 
-/// The instances of all services, at about a kilobyte each, and the services that have instances.
+/// The most instances over all services, at about a kilobyte each, and the most services that have instances.
 pub const INSTANCES_MAX: usize = 20_000;
 pub const BALANCED_MAX: usize = 1_000;

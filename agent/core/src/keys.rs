@@ -1,4 +1,5 @@
-//! Gossip key rotation: which host has which key, and whether a change would lock a host out. No secret is here.
+//! Gossip key rotation: which host has which key, and whether a change would lock a host out. This module handles only
+//! key ids, never secrets.
 //!
 //! Two rules keep changes on both sides of a partition from splitting the cluster. A key is not removed while a member
 //! is unreachable. And the host that removes a key accepts it until every member has followed, which covers the seconds
@@ -21,13 +22,13 @@ use super::time::MonoTime;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct KeyId(pub u32);
 
-/// The keys that one host can open datagrams with.
+/// The keys with which one host can decrypt datagrams.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HeldKeys {
-    /// The sealing key.
+    /// The key with which it encrypts.
     pub seals: KeyId,
     pub held: BTreeSet<KeyId>,
-    /// Those that are in its keyring file, and so survive a restart without a save.
+    /// The keys that are in its keyring file, and so survive a restart without a save.
     pub from_file: BTreeSet<KeyId>,
 }
 
@@ -36,9 +37,9 @@ pub struct Rotation {
     /// Keys removed here that some member may still use.
     retiring: BTreeSet<KeyId>,
     of_peers: BTreeMap<HostId, HeldKeys>,
-    /// Members that gossip has forgotten although they never said goodbye, and since when.
+    /// Members that gossip has forgotten although they never announced their departure, and since when.
     lost: BTreeMap<HostId, MonoTime>,
-    /// Departed hosts whose place another has taken. They are not expected back.
+    /// Departed hosts that another host has replaced. They are not expected back.
     replaced: BTreeSet<HostId>,
     /// Whether a change was made here. If so, this host relays changes even if it is not a carrier.
     has_changed: bool,
@@ -113,7 +114,7 @@ impl Rotation {
         holders.map(|(node, liveness, is_unsaved)| Holder { node, liveness, is_unsaved, keys: self.of_peers.get(node) })
     }
 
-    /// The hosts that might be locked out if all sealed with `with` and removed `without`.
+    /// The hosts that might be locked out if all hosts encrypted with the key `with` and removed the key `without`.
     pub fn locked_out<'a>(&'a self, peers: &'a [MemberView], with: KeyId, without: Option<KeyId>) -> Vec<Holder<'a>> {
         // An unreachable host may have begun to use the key.
         let may_use = |holder: &Holder<'_>, id: KeyId| {
@@ -154,6 +155,6 @@ const CARRIERS: usize = 4;
 
 const RELAYED_AFTER_START: Duration = Duration::from_secs(600);
 
-/// How long, and for how many hosts, a lost member is remembered. Gossip keeps trying as many for as long.
+/// How long a lost member is remembered, and the most that are. Gossip has the same limits for retrying lost hosts.
 const LOST_FOR: Duration = Duration::from_secs(7 * 24 * 3_600);
 const LOST_MAX: usize = 512;

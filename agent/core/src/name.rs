@@ -145,7 +145,7 @@ pub fn for_peers(name: &str) -> Cow<'_, str> {
     if name.contains(SEPARATOR) { name.replacen(SEPARATOR, PEER_SEPARATOR, 1).into() } else { name.into() }
 }
 
-/// Whether a name is a full one in its form for peers.
+/// Whether a name has a namespace and is in the form that is sent to peers.
 pub fn is_for_peers(name: &str) -> bool {
     name.contains(PEER_SEPARATOR)
 }
@@ -177,7 +177,7 @@ pub struct HostId(Arc<str>);
 
 impl HostId {
     /// Returns the id for a name that the caller has checked. A long name becomes its beginning, `~` and a hash of the
-    /// whole name. No configured name contains `~`, and an id is its own id.
+    /// whole name. No configured name contains `~`, and passing an id returns it unchanged.
     pub fn new(name: &str) -> Self {
         if name.len() <= HOST_ID_MAX {
             return Self(name.into());

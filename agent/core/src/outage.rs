@@ -1,5 +1,6 @@
-//! What callers have suffered: whether a service fails more than usual (`error_rate`), how and where that began
-//! (`first_failure`), whether it is slow or hangs (`symptoms`), its incidents (`ledger`), and their totals (`stats`).
+//! Records the outages that callers experience: whether a service fails more than usual (`error_rate`), how and where
+//! that began (`first_failure`), whether it is slow or hangs (`symptoms`), its incidents (`ledger`), and their totals
+//! (`stats`).
 //! Nothing here affects a call.
 
 mod avoided;

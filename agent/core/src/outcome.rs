@@ -16,7 +16,8 @@ pub enum Outcome {
     Failure,
     /// No answer in time.
     Timeout,
-    /// A refusal for load (429): a failure in every rate, but not in the run of consecutive failures.
+    /// The service turned the call away because of load (429). This is a failure in every rate, but not in the run of
+    /// consecutive failures.
     Throttled,
     /// Not counted; the permit is released.
     Ignored,
@@ -31,7 +32,7 @@ pub enum Outcome {
 pub enum Origin {
     #[default]
     Service,
-    /// This host's: name resolution, no route, out of sockets.
+    /// The failure arose on this host: name resolution, no route, or no free sockets.
     Host,
 }
 
@@ -44,7 +45,8 @@ pub struct Call {
     /// How long the service has asked its callers to wait.
     pub retry_after: Option<Duration>,
     pub sequence: Sequence,
-    /// Whether a proxy chose the instance. It limits only whole services, so the call belongs to its service's backlog.
+    /// Whether a proxy chose the instance. A proxy limits only whole services, so the call belongs to its service's
+    /// backlog.
     pub is_balanced: bool,
     /// Whether a proxy failed it without an attempt, because earlier failures had ejected all instances.
     pub is_unsent: bool,

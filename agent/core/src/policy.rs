@@ -1,9 +1,9 @@
 //! The policy of one service: when its breaker trips, how long it stays open, how it comes back.
 //!
-//! Plain data, complete and consistent: the configuration merges layers, checks them, and builds this; nothing below
-//! re-checks. Defaults are those of the field's practice (resilience4j's rate and 10-call half-open, Hystrix's 10 s
-//! window and 20 calls, Envoy's 30 s), with leases and jitter on, because their absence is what users of other breakers
-//! report most.
+//! A policy is plain data, complete and consistent. The configuration merges its layers, validates them and builds it,
+//! so the core does not check it again. The defaults follow common practice (resilience4j's rate and 10-call half-open,
+//! Hystrix's 10 s window and 20 calls, Envoy's 30 s). Leases and jitter are on, because their absence is what users of
+//! other breakers report most.
 
 mod rate_limit;
 
@@ -16,7 +16,7 @@ pub use rate_limit::{RateLimit, Scope};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Policy {
-    /// Over which calls the rates are taken.
+    /// The window of calls over which the rates are computed.
     pub window: WindowShape,
     /// Below this many calls in the window every rate and the average are undefined. At least 1.
     pub minimum_throughput: u64,
@@ -47,29 +47,29 @@ pub struct Policy {
     pub rate_limit: Option<(RateLimit, usize)>,
     /// Whether overdue calls and overload limit calls without a trip.
     pub adaptive_concurrency: bool,
-    /// Whether sick instances get fewer calls than their siblings.
+    /// Whether unhealthy instances get fewer calls than their siblings.
     pub instance_weights: bool,
     /// Whether Envoy also ejects an instance that only answers slowly.
     pub eject_slow_instances: bool,
-    /// The share of refusals that is enforced.
+    /// The share of refusals that is enforced, so that the call is rejected.
     pub enforce: Rate,
     /// Whether all pools of a fleet call the same service, so that its trip in one is evidence in the others.
     pub is_global: bool,
     /// What peer reports may do to this service; `None` for the agent's setting. It does not affect overrides.
     pub authority: Option<Authority>,
-    /// How long an opening is Open; `None` for the agent's setting.
+    /// How long a cluster trip stays Open; `None` for the agent's setting.
     pub cluster_recovery_timeout: Option<Duration>,
 }
 
 /// What peer reports may do on this host.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Authority {
-    /// Open services.
+    /// They may open a service's breaker.
     #[default]
     Authoritative,
-    /// Make the own breaker trip sooner.
+    /// They only make this host's own breaker trip sooner.
     Accelerate,
-    /// Nothing: this host sends and displays evidence, but never joins an opening.
+    /// They have no effect: this host sends and displays evidence, but never joins a cluster trip.
     Advisory,
 }
 
@@ -82,7 +82,7 @@ impl Authority {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ResolvedPolicy {
-    /// Its policy, admitted or not: the ancestors of an admitted service have breakers too.
+    /// The service's policy, whether it is admitted or not: the ancestors of an admitted service have breakers too.
     pub policy: Arc<Policy>,
     /// Whether clients may call it directly. Otherwise it exists only as the ancestor of admitted services.
     pub is_admitted: bool,
@@ -188,10 +188,10 @@ pub struct KindCondition {
     pub count: Option<u64>,
 }
 
-/// How the time in Open grows with consecutive openings.
+/// How the time in Open grows with consecutive trips.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BackoffPlan {
-    /// Each opening's time is the last one's times this, in thousandths. At least 1,000.
+    /// Each trip's time in Open is the previous one's times this, in thousandths. At least 1,000.
     pub multiplier_milli: u32,
     /// Never longer than this, before jitter; at least `recovery_timeout`.
     pub max: Duration,
@@ -214,7 +214,7 @@ pub struct HalfOpen {
     pub verdict: Verdict,
     /// How long a permit is good for, in every state.
     pub permit_lease: Duration,
-    /// How long it may go on without a verdict, from its entry.
+    /// How long the breaker may stay half-open without a verdict.
     pub max_wait: Duration,
     pub after_max_wait: AfterMaxWait,
 }
@@ -222,7 +222,7 @@ pub struct HalfOpen {
 /// When a breaker that opened on this host probes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Recovery {
-    /// When the service has asked for, early if it has much traffic, or else after the wait.
+    /// At the time that the service has asked for, early if it has much traffic, or else after the wait.
     Adaptive,
     /// Only after the wait.
     Fixed,
@@ -318,7 +318,7 @@ impl std::fmt::Display for Rate {
 }
 
 impl Policy {
-    /// The limit that a service with this policy has of its own.
+    /// The rate limit of `service` itself; `None` if it has none, or shares that of an ancestor.
     #[inline]
     pub fn rate_limit_of(&self, service: &ServiceName) -> Option<RateLimit> {
         let (limit, segments) = self.rate_limit?;
@@ -332,7 +332,8 @@ impl Policy {
         is_judged.then_some(*slow_call_duration).into_iter().chain(self.latency_critical.map(|limit| limit.at_most))
     }
 
-    /// Whether quick errors are tolerated without a first trip. Any thresholds but the default ones are exact.
+    /// Whether quick errors are tolerated without a first trip. That needs the default thresholds, because any others
+    /// are applied exactly as configured.
     pub fn tolerates_before_trip(&self) -> bool {
         let thresholds = |of: &Conditions| (of.failure_threshold, of.error_rate, of.sustained);
         self.degraded_mode && thresholds(&self.conditions) == thresholds(&Conditions::default())
@@ -363,8 +364,8 @@ impl Policy {
         }
     }
 
-    /// Like [`Self::classify`], for totals and incidents. A refused write is a failure there, but it trips nothing,
-    /// because reads still work.
+    /// Like [`Self::classify`], for totals and incidents. A write that a read-only database refuses is a failure there,
+    /// but it trips nothing, because reads still work.
     #[inline]
     pub fn classify_for_views(&self, call: &Call) -> Outcome {
         let is_refused_write = call.outcome == Outcome::Ignored
@@ -426,13 +427,14 @@ impl Default for Conditions {
     }
 }
 
-/// The rate that judges where a policy's own is off and one is needed (the verdict of HalfOpen by permits).
+/// The default `error_rate`. It also applies where a policy turns its own off but one is needed, as for the verdict of
+/// HalfOpen by permits.
 pub const DEFAULT_ERROR_RATE: Rate = Rate::percent(50);
 
 pub const DEFAULT_VERDICT: Verdict = Verdict::Successes(3);
 
 /// Largest count window: 10,000 services with windows of this size are the agent's worst case (about 1.6 GB), and a
-/// breaker that needs more outcomes than this to judge is no breaker.
+/// breaker that needs more outcomes than this would react too late to be useful.
 pub const COUNT_SIZE_MAX: usize = 10_000;
 
 /// Most buckets of a time window: finer than a thousandth of the window changes no decision.

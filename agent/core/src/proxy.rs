@@ -6,7 +6,7 @@
 //! show the calls that still wait (`stalls`), give evidence on instances (`attempts`), and follow their weights
 //! (`balancing`).
 //!
-//! A proxy acts as the user that runs it, so one user's logs cannot get another user's calls refused.
+//! A proxy acts as the user that runs it, so one user's logs cannot get another user's calls rejected.
 
 mod admission;
 mod attempts;
@@ -61,9 +61,10 @@ pub struct Proxies {
     /// When HAProxy last asked for each top-level service or one of its instances.
     checked: BTreeMap<ServiceName, MonoTime>,
     instance_checks: InstanceChecks,
-    /// The instances from which only the weight zero keeps HAProxy while they are idle, and that it can spare.
+    /// The instances that HAProxy can spare, and that it avoids while they are idle only if their weight is zero.
     pub drainable: BTreeSet<ServiceName>,
-    /// Those that HAProxy balances by a hash. They give no evidence, because a weight would move users off their server.
+    /// The services that HAProxy balances by a hash. They give no evidence, because a weight would move users off their
+    /// server.
     pub hashed: BTreeSet<ServiceName>,
     gates: GateState,
     watched: WatchedCalls,
@@ -104,7 +105,7 @@ pub trait Breakers {
     /// Records the average latency of calls that are reported without durations.
     fn learn_latency(&mut self, now: MonoTime, proxy: ProxyId, service: &str, average: Duration, calls: u32);
 
-    /// Records demand for a service, and the calls that the proxy has refused. Returns `false` if the service is not
+    /// Records demand for a service, and the calls that the proxy has rejected. Returns `false` if the service is not
     /// admitted.
     fn record_demand(&mut self, now: MonoTime, proxy: ProxyId, service: &str, refused: u32) -> bool;
 
@@ -183,7 +184,7 @@ impl dyn Breakers + '_ {
 }
 
 /// Whether other users' failures have opened the service while this user's calls succeed. A proxy that reports no
-/// outcomes never is, because it relies on other users to find an outage.
+/// outcomes is never unaffected, because it relies on other users to find an outage.
 fn is_unaffected(now: MonoTime, caller: Caller, view: &Service) -> bool {
     view.exempts(caller) && view.users.good_calls(now, caller) > 0
 }

@@ -24,16 +24,16 @@ pub struct RateLimits {
     limiters: BTreeMap<ServiceName, Limiter>,
     pub membership: Membership,
     review_at: Option<MonoTime>,
-    /// When a name last found the table full.
+    /// When a name last could not be added, because the table was full.
     full_at: Option<MonoTime>,
 }
 
 /// What a host tells its peers about one name.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ShareReport {
-    /// The most that it will use of the limit.
+    /// The largest part of the limit that the host will use.
     pub claim: Rate,
-    /// By [`WaitClass`]. A class without recent calls has none.
+    /// The part that it needs, by [`WaitClass`]. A class without recent calls has none.
     pub demand: [Option<Rate>; 3],
     /// The cost of its calls since the previous report, less refunds: of those without a wait, and of those with one. It is
     /// in nanoseconds of its own limit, so that a host with a higher limit does not take the turns of the others.
@@ -129,7 +129,7 @@ impl RateLimits {
         self.limiters.values_mut().for_each(|limiter| limiter.release(&has_ended));
     }
 
-    /// Adopts the limits of a new configuration. The calls that a host owes stay.
+    /// Adopts the limits of a new configuration. A host's debt of calls is kept.
     pub fn apply_policies(&mut self, now: MonoTime, policies: &dyn PolicyResolver) {
         self.limiters.retain(|service, limiter| {
             let limit = policies.resolve_policy(service).policy.rate_limit_of(service);

@@ -1,7 +1,7 @@
 //! Why a breaker is in the state it is in: a code for programs, a sentence for people, and the figures in it.
 //!
-//! Every transition and every rejection carries one, because "it is open" without "why" is what users of other breakers
-//! complain of first.
+//! Every transition and every rejection carries a reason, because an open breaker without an explanation is the first
+//! complaint of users of other breakers.
 
 use std::fmt;
 use std::sync::Arc;
@@ -19,7 +19,7 @@ pub enum Reason {
     Unusual { failures: u64, calls: u64, baseline: Rate },
     #[error("{of} {} >= {threshold} ({part} of {total} calls)", rate(.part, .total, .threshold))]
     Rate { of: RateOf, part: u64, total: u64, threshold: Rate },
-    /// Of this kind or of all.
+    /// The failures of this kind, or of all kinds if it is `None`.
     #[error("{}{} in the window (limit {threshold})", many(.failures, "failure"), of_kind(.kind))]
     Count { kind: Option<Kind>, failures: u64, threshold: u64 },
     #[error("average response time {average:.1?} >= {threshold:.1?}")]
@@ -115,7 +115,7 @@ pub enum Reason {
     RecoveredElsewhere,
     #[error("no recent calls on this host, and no recent failures elsewhere")]
     Unused,
-    /// What it was before the agent was restarted.
+    /// The text of the reason from before the agent's restart.
     #[error("{0}")]
     Before(Arc<str>),
     #[error("only probe calls are allowed, one at a time across the cluster (cluster trip {number})")]
@@ -130,9 +130,9 @@ pub enum Deferral {
         lasted: Duration,
         limit: Duration,
     },
-    /// The same, until they became slow or connections were refused.
+    /// Failures were tolerated, until they became slow or connections were refused.
     Severity,
-    /// The same, until a run that chance cannot explain at this failure rate.
+    /// Failures were tolerated, until a run of them that chance cannot explain at this failure rate.
     Run {
         percent: u32,
     },

@@ -3,8 +3,8 @@
 //! A call to `payments/10.0.0.5:8080` needs a grant from the breakers of that instance and of `payments` (`acquire`).
 //! Its outcome goes to the deepest breaker first (`report`). What follows waits in [`Effects`] for the driver.
 //!
-//! There are no hidden timers: [`Registry::advance`] does what is due, each thing at its own moment and in order, and
-//! [`Registry::deadline`] says when it wants to be called next. Calling it too early or twice is harmless.
+//! There are no hidden timers: [`Registry::advance`] fires the due ones in order, each at its own time, and
+//! [`Registry::deadline`] says when to call it next. Calling it too early or twice is harmless.
 
 mod acquire;
 mod admin;
@@ -242,11 +242,12 @@ impl Registry {
 
     #[cold]
     fn catch_up(&mut self, context: &mut Context<'_>) {
-        // Missed reviews are not made up for, because no peer has heard their claims.
+        // Missed reviews of rate limits are skipped, because no peer has heard their claims.
         self.services.rate_limits.review(context.now, &self.cluster.settings.me, &mut self.effects.shares);
         while let Some(at) = self.deadline().filter(|at| *at <= context.now) {
             let mut then = context.of(at, Caller::Nobody);
-            // Leases first: a probe whose caller has vanished is a failed probe, not one that HalfOpen waited for in vain.
+            // Leases come first, so that a probe whose caller has vanished counts as failed, and not as a half-open
+            // state without a result.
             match self.permits.overdue_probe(at) {
                 Some(permit) => self.end_lease(&mut then, permit),
                 None if self.services.deadline().is_none_or(|(due, _)| due > at) && self.run_due_review(&mut then) => {}
@@ -283,5 +284,6 @@ impl Registry {
     }
 }
 
-/// Most permits out in one agent: about 12 MB. A thousand clients with a hundred calls in flight each stay below.
+/// Most outstanding permits in one agent: about 12 MB. A thousand clients with a hundred calls in flight each stay
+/// below.
 pub const PERMITS_MAX: usize = 131_072;

@@ -50,7 +50,8 @@ impl Rule {
 }
 
 impl Reason {
-    /// The rule by which this reason rejects calls to `service`. `judged` is the cluster's judgement, during an opening.
+    /// The rule by which this reason rejects calls to `service`. `judged` is the cluster's judgement, during a cluster
+    /// trip.
     pub fn rule(&self, service: &Service, judged: Option<&Judgement>) -> Rule {
         match self {
             Self::Deferred { condition, by } => condition.rule(service, judged).deferred(*by),

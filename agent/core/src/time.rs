@@ -1,7 +1,7 @@
-//! Time as the core knows it: nanoseconds since this agent started.
+//! The core's monotonic time: nanoseconds since this agent started.
 //!
-//! A number of our own, not a clock's instant: tests write `MonoTime::from_millis(1_500)`, simulations start at zero,
-//! and a wall clock that steps cannot reach it. It never leaves the machine; messages carry ages.
+//! It is a plain number, not a clock's instant. So tests can write `MonoTime::from_millis(1_500)`, simulations start at
+//! zero, and a step of the wall clock does not affect it. It is never sent to another host; messages carry ages.
 //! Arithmetic saturates: 64 bits of nanoseconds last 584 years, and a policy cannot ask for more than a year.
 
 use std::time::Duration;

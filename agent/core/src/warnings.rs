@@ -1,12 +1,12 @@
-//! Warnings: calls to a service take longer than usual, or fail more, and which service began it.
+//! Warns when calls to a service take longer or fail more often than usual, and finds the service that is the first
+//! cause.
 //!
-//! A call is slow beyond both the service's baseline and its caller's daily history (`baseline`).
-//! A service has two scores, one for slow calls
-//! and one for failed ones (`link`). Each half second in which a caller calls adds the share of such calls, less 35 %.
-//! At three there is a warning. Calls of one half second count as one piece of evidence, because they are slow
-//! together: a request that waits for a lock makes its ten calls wait.
+//! A call is slow if it exceeds both the service's baseline and its caller's daily history (`baseline`). A service has
+//! two scores, one for slow calls and one for failed ones (`link`). Each half second in which a caller makes calls adds
+//! the share of such calls, minus 35 %. A warning begins when a score reaches three. The calls of one half second count
+//! as one piece of evidence, because they are slow together: a request that waits for a lock makes its ten calls wait.
 //!
-//! `blame` tells a slow service from a slow caller, and `chain` finds the first cause of any trouble.
+//! `blame` distinguishes a slow service from a slow caller, and `chain` finds the first cause of any trouble.
 
 mod baseline;
 mod blame;
@@ -38,9 +38,9 @@ pub struct Warnings {
     /// Which services each caller calls.
     called: BTreeMap<Box<str>, BTreeSet<Box<str>>>,
     warned: BTreeSet<Box<str>>,
-    /// Pairs of a caller and a service.
+    /// The number of links, each a pair of a caller and a service.
     links: usize,
-    /// When the idle ones were last forgotten.
+    /// When idle links were last forgotten.
     tidied_at: MonoTime,
     /// The waits that each peer has reported.
     of_peers: BTreeMap<HostId, Waits>,
@@ -95,9 +95,9 @@ struct WatchedService {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Warning {
     pub since: MonoTime,
-    /// Whether they fail; else they are slow.
+    /// Whether the calls fail. Otherwise they are slow.
     pub failing: bool,
-    /// The service that began it: this one, or one that it calls.
+    /// The service where the trouble began: this one, or one that it calls.
     pub first_cause: Box<str>,
     /// The policy's latency limit, if exceeding it caused the warning.
     pub exceeded: Option<Exceeded>,

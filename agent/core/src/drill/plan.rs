@@ -149,7 +149,7 @@ impl DrillPlan {
         rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
     }
 
-    /// Whether this host is one of those whose calls fail.
+    /// Whether `host` is one of the drilled hosts.
     pub fn chose(&self, host: &HostId) -> bool {
         self.hosts.contains(&mark(host))
     }
@@ -177,7 +177,7 @@ pub fn mark(host: &HostId) -> u32 {
     (Fnv::of(host.as_str().as_bytes()).mixed() >> 32) as u32
 }
 
-/// Returns a reason to stop drilling a service if real calls are refused, or fail more than usual.
+/// Returns a reason to stop drilling a service if real calls are rejected, or fail more than usual.
 pub(super) fn real_failure(now: MonoTime, view: &Service) -> Option<String> {
     let (service, state) = (&view.name, view.state());
     if state != StateKind::Closed {
@@ -210,7 +210,7 @@ const ALIAS: &str = "drill\u{2060}";
 /// Most hosts in one drill, so that its plan fits in a gossip value.
 pub const DRILLED_MAX: usize = 256;
 
-/// Fewer failed calls are chance.
+/// Fewer failed calls than this may be chance.
 const FAILED_MIN: u64 = 3;
 
 /// The failure rate that indicates a real outage, if it is also twice the usual rate.

@@ -159,7 +159,7 @@ impl Drills {
             && self.running().is_none()
             && host.allows_drills
         {
-            // The last value of a starter that crashed says "failing" until gossip forgets it.
+            // If the host that started the drill has crashed, its last status says "failing" until gossip forgets it.
             if !host.is_live(&peer) {
                 self.announced = Some((peer, status, context.now));
                 return;
@@ -212,7 +212,7 @@ impl Drills {
         drill.registry.update_members(context, host.members.iter().map(MemberView::host).collect());
         drill.registry.learn_from(context, real.services(), &service);
         if drill.plan.fail == Rate::ALL {
-            // This stands for a dead service, whose refused connections are not tolerated.
+            // The drill simulates a dead service, whose refused connections are not tolerated.
             drill.registry.forget_steady_traffic(context, &service);
         }
         for (peer, incarnation, status) in real.peers().statuses() {

@@ -1,4 +1,4 @@
-//! Decides whether a bad call speaks against its instance, or against the process that has made it.
+//! Decides whether a bad call is the fault of its instance, or of the process that made it.
 //!
 //! A process can fail on every instance, as one over its quota does. Each failure retires its connection, so it visits
 //! the instances that no other process uses, and those seem to fail all their calls. A bad call is therefore *blamed* on its
@@ -25,7 +25,7 @@ pub(super) struct Processes {
 #[derive(Clone, Debug, Default, PartialEq)]
 struct Caller {
     called_at: MonoTime,
-    /// Of its recent calls. Failures in a row on one instance count once.
+    /// The share of its recent calls that failed. Consecutive failures on one instance count once.
     failure_share: f64,
     /// The instances with bad calls since its latest prompt answer.
     pending: BTreeMap<Instance, Pending>,
@@ -68,7 +68,7 @@ impl Processes {
                 .pending
                 .insert(Instance::clone(instance), Pending { since: Some(now), has_failed: false, is_slow: true });
         }
-        // A slow answer is better only than none.
+        // A slow answer is evidence only against instances that gave no answer at all.
         let is_worse = |name: &Instance, of: &Pending| is_good || of.has_failed || !of.is_slow && name != instance;
         pending.into_iter().filter(|(name, of)| may_blame && is_worse(name, of)).map(|(name, _)| name).collect()
     }
@@ -122,12 +122,13 @@ impl Caller {
     }
 }
 
-/// The share covers about ten calls, so two failures in a row leave it a working one, and four make it a failing one.
+/// The failure share covers about ten calls. After two failures in a row a process still counts as working, and after
+/// four as failing.
 const SHARE_WEIGHT: f64 = 0.1;
 const WORKING_SHARE: f64 = 0.2;
 const FAILING_SHARE: f64 = 0.3;
 
-/// Of one service, and the instances of each.
+/// The most processes of one service, and the most pending instances of each process.
 const PROCESSES_MAX: usize = 128;
 const PENDING_MAX: usize = 16;
 

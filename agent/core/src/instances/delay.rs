@@ -1,4 +1,4 @@
-//! Tells a queue from a slowdown.
+//! Distinguishes a queue from a slowdown.
 //!
 //! After a slowdown, the first delayed calls are as slow as any that follow. In a queue, later calls take ever longer.
 
@@ -10,7 +10,7 @@ use crate::time::MonoTime;
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) struct Delay {
     shown_at: MonoTime,
-    /// The delayed answers less the prompt ones, up to [`RUN`]. The period ends at zero.
+    /// The delayed answers minus the prompt ones, up to [`RUN`]. The period ends at zero.
     score: usize,
     /// The longest of the calls that began before the delay showed, and their number.
     onset: Duration,
@@ -59,10 +59,10 @@ pub(super) fn do_means_show_queue(means: impl Iterator<Item = Duration> + Clone,
 /// Chance does not explain this many answers in a row.
 pub(super) const RUN: usize = 6;
 
-/// A quiet host has hardly a call in flight when a delay shows, so its next calls count as the first ones too.
+/// A quiet host has hardly any calls in flight when a delay shows, so at least this many calls count as its onset.
 const ONSET_CALLS_MIN: usize = 4;
 
-/// The first calls may have been quicker by chance.
+/// The factor by which the latency must grow to show a queue. The first calls may have been quicker by chance.
 const GROWTH: f64 = 1.2;
 
 /// In seconds per second. A queue grows this fast if the load exceeds the capacity by a tenth.

@@ -9,7 +9,7 @@ use std::time::Duration;
 /// The name of an instance within its service.
 pub type Instance = Arc<str>;
 
-/// Numbers of calls, which fade with their age. A *bad* call is a failed or a slow one.
+/// Numbers of calls, which decay with age. A *bad* call is a failed or a slow one.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub struct Counts {
     pub good: f64,
@@ -47,18 +47,19 @@ impl Counts {
         if self.calls() > NEGLIGIBLE { self.bad() / self.calls() } else { 0.0 }
     }
 
-    /// The same calls, if a slow one is as good as any other.
+    /// The same calls, with the slow ones counted as good.
     pub(super) fn at_any_speed(self) -> Self {
         Self { good: self.good + self.slow, failed: self.failed, slow: 0.0 }
     }
 
-    /// Counts overdue calls as failed instead of slow, as far as they have not faded.
+    /// Counts overdue calls as failed instead of slow, as far as they have not decayed.
     pub(super) fn with_overdue_failed(self, calls: f64) -> Self {
         let moved = calls.min(self.slow);
         Self { failed: self.failed + moved, slow: self.slow - moved, ..self }
     }
 
-    /// Adds the `unseen` calls, as far as these are fewer than those of the `judged` instance.
+    /// Adds the assumed `unseen` calls, in proportion to how many fewer calls these siblings have than the `judged`
+    /// instance.
     pub(super) fn with_unseen(self, unseen: Self, judged: Self) -> Self {
         self + unseen.times((1.0 - self.calls() / judged.calls().max(NEGLIGIBLE)).max(0.0))
     }
@@ -89,7 +90,8 @@ impl Counts {
 }
 
 impl Evidence {
-    /// The rest counts under the empty name, which no instance has.
+    /// Sums the calls to the instances that `is_counted` accepts. `rest` counts under the empty name, which no instance
+    /// has.
     pub(super) fn total(&self, is_counted: impl Fn(&str) -> bool) -> Counts {
         let rest = Some(self.rest).filter(|_| is_counted(""));
         self.listed.iter().filter(|(name, _)| is_counted(name)).map(|(_, of)| of.counts).chain(rest).sum()
@@ -130,16 +132,18 @@ impl Sum for Counts {
     }
 }
 
-/// The peers that get a host's evidence. More would add traffic, and hardly any speed.
+/// The most peers that get a host's evidence. More would add traffic, and hardly speed up detection.
 pub const AUDIENCE_MAX: usize = 32;
 
-/// The instances that a host lists for its peers. With addresses as names, they fit in one datagram.
+/// The most instances that a host lists for its peers. With addresses as names, this many fit in one datagram.
 pub const LISTED_MAX: usize = 32;
 
-/// A dead instance gets a few calls in each half-life, which replace the evidence that has faded.
+/// The half-life of the evidence. A dead instance gets a few calls in each, which replace the evidence that has
+/// decayed.
 const HALF_LIFE: Duration = Duration::from_secs(10);
 
-/// Of one host and instance, so that neither a long healthy past nor one busy host hides a fault.
+/// The most calls that count for one host and instance, so that neither a long healthy past nor one busy host hides a
+/// fault.
 const CALLS_MAX: f64 = 100.0;
 
 /// How many times its siblings' odds of a bad call an instance may have, and how many standard deviations more.
@@ -149,5 +153,5 @@ const DEVIATIONS: f64 = 2.0;
 /// The rate of bad calls that is tolerated beside flawless siblings.
 const TOLERATED_MIN: f64 = 0.01;
 
-/// Fewer calls have faded away.
+/// A count that has decayed below this is treated as zero.
 pub(super) const NEGLIGIBLE: f64 = 0.05;

@@ -18,11 +18,11 @@ pub struct ChoiceGuidance {
     pub slow_after: Option<Duration>,
     /// The share of calls that ignore all weights but zero.
     pub spread: f64,
-    /// Those that differ from [`InstanceGuidance::default`].
+    /// The instances whose guidance differs from [`InstanceGuidance::default`].
     pub instances: BTreeMap<Instance, InstanceGuidance>,
-    /// Those that a balancer which makes tests should call only for a test. Other balancers follow their weights.
+    /// The instances that should get only test calls. A balancer that makes no tests follows their weights instead.
     pub out: Vec<Instance>,
-    /// Those that no call has reached since their failures. One process should send one.
+    /// The instances that no call has reached since their failures. One process should send each a test call.
     pub to_test: Vec<Instance>,
 }
 
@@ -75,8 +75,9 @@ impl Instances {
                 guidance.instances.entry(name.into()).or_default().follow(now, endpoint);
             }
         }
-        // A test must not fail a probe or a ramp, and no instance is out without tests. A lower weight of any other instance
-        // either has a trickle or shows recent calls.
+        // A test must not fail a probe or a ramp, so tests need a closed breaker. Without tests, no instance is out.
+        // Any other instance with a reduced weight needs no test: it either gets a trickle of calls, or has had recent
+        // ones.
         let is_calm = services
             .view(service.as_str())
             .is_some_and(|of| of.state() == StateKind::Closed && of.backlog_reason().is_none());
@@ -133,5 +134,5 @@ pub fn observation_of(policy: &Policy, call: &Call, was_overdue: bool) -> Option
     }
 }
 
-/// Stands for an instance that only a pattern can match.
+/// A placeholder instance name that only a policy's wildcard pattern can match.
 const UNLISTED: &str = "~";

@@ -1,4 +1,5 @@
-//! The state of each instance. It decides what operators are told, and which instances get only tests.
+//! The health state of each instance. It decides what operators are told, and which instances get only test calls. A
+//! *run* is the bad calls to an instance since its latest answer (`run`).
 //!
 //! | state | begins when | ends when |
 //! |---|---|---|
@@ -6,8 +7,9 @@
 //! | outlier | a fault explains the low weight, or the run is beyond chance | the same |
 //! | out | such a run has had no answer for ten seconds | the instance answers |
 //!
-//! A weight fades, and a caller that retires its connection after one failure leaves no further evidence. So the agent asks
-//! for a *test*: one real call to the instance. Hosts tell each other of their calls to an outlier, so one test serves all.
+//! The evidence behind a weight decays, and a caller that closes its connection after one failure adds no further
+//! evidence. So the agent asks for a *test*: one real call to the instance. Hosts tell each other of their calls to an
+//! outlier, so one test serves all hosts.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -40,13 +42,14 @@ pub struct Health {
     pub(super) lookups: Lookups,
     /// The latest answer of each instance, to any host.
     answers: BTreeMap<Instance, MonoTime>,
-    /// This host's answers from all instances, the time of the latest, and the failures since then at those that are not out.
+    /// The number of this host's answers from all instances, the time of the latest answer, and the failures since then
+    /// at instances that are not out.
     answered: u64,
     answered_at: MonoTime,
     failures: u32,
-    /// When the first call to one of those became overdue since then.
+    /// When a call to an instance that is not out first became overdue after that answer.
     overdue_at: Option<MonoTime>,
-    /// A few hundred of this host's calls, without the runs that have not ended.
+    /// The baseline: a few hundred of this host's calls, without the runs that have not ended.
     usual: Counts,
     reviewed_at: MonoTime,
     unshared: BTreeSet<Instance>,
@@ -57,7 +60,8 @@ pub struct Health {
 struct Trouble {
     low: Option<LowWeight>,
     run: Option<Run>,
-    /// When a bad call was last blamed on it, and when one was the fault of its process instead.
+    /// When a bad call was last blamed on the instance, and when one was last attributed to the calling process
+    /// instead.
     blamed_at: Option<MonoTime>,
     excused_at: Option<MonoTime>,
 }
@@ -68,7 +72,7 @@ pub(super) struct LowWeight {
     pub(super) since: MonoTime,
     pub(super) is_low: bool,
     pub(super) is_fault: bool,
-    /// When several bad calls last kept it low.
+    /// When several bad calls last kept the weight low.
     sick_at: Option<MonoTime>,
 }
 
@@ -92,7 +96,7 @@ impl Health {
         self.troubles.get(instance).map_or(State::Healthy, |of| of.state(self.reviewed_at))
     }
 
-    /// Whether operators are told of it.
+    /// Whether the instance is *named*: shown to operators as an outlier.
     pub fn is_named(&self, instance: &str) -> bool {
         self.state(instance) >= State::Outlier && self.unlisted(instance).is_none()
     }
@@ -101,7 +105,7 @@ impl Health {
         self.troubles.keys().filter(|name| self.is_named(name))
     }
 
-    /// It includes those that have left, because they may be listed again.
+    /// The instances that are out. This includes those that have left DNS, because they may be listed again.
     pub fn out(&self) -> impl Iterator<Item = &Instance> {
         self.troubles.iter().filter(|(_, of)| of.state(self.reviewed_at) == State::Out).map(|(name, _)| name)
     }
@@ -123,7 +127,7 @@ impl Health {
         self.answers.get(instance).is_some_and(|at| *at > since)
     }
 
-    /// Whether the instances that are not out keep failing or hang, so that any other may be better.
+    /// Whether the instances that are not out keep failing or hang, so that one that is out may be the better choice.
     pub fn do_siblings_fail(&self, now: MonoTime) -> bool {
         self.failures > 1 && now.since(self.answered_at) >= SILENT_AFTER
             || self.overdue_at.is_some_and(|at| now.since(at) >= HUNG_AFTER)
@@ -174,7 +178,7 @@ impl Health {
         Some(calls).filter(|calls| !calls.is_empty())
     }
 
-    /// `is_called` tells whether this host has called an instance.
+    /// Records a DNS answer. `is_called` tells whether this host has called an instance.
     pub(super) fn record_lookup(&mut self, now: MonoTime, answer: Answer<'_>, is_called: impl Fn(&str) -> bool) {
         self.lookups.record(now, answer, self.troubles.keys().map(|name| &**name).filter(|name| !is_called(name)));
         let missing = self.troubles.iter_mut().filter(|(name, _)| answer.lacks(name));
@@ -185,18 +189,19 @@ impl Health {
         self.troubles.get(instance)?.low
     }
 
-    /// Whether a recent bad call of this host was blamed on it.
+    /// Whether a recent bad call of this host was blamed on the instance.
     pub(super) fn is_blamed(&self, now: MonoTime, instance: &str) -> bool {
         self.troubles.get(instance).is_some_and(|of| of.is_blamed(now, BLAMED_FOR))
     }
 
-    /// Whether peers should hear of this host's bad calls to it.
+    /// Whether this host's bad calls to the instance should be reported to peers.
     pub(super) fn may_be_blamed(&self, now: MonoTime, instance: &str) -> bool {
         let is_blamed = self.troubles.get(instance).is_some_and(|of| of.is_blamed(now, REMEMBERED_FOR));
         (is_blamed || self.processes.suspects(instance)) && !self.has_excused_calls(now, instance)
     }
 
-    /// Whether its weight includes failures that were the fault of their process. It then shows nothing.
+    /// Whether the instance's weight includes failures that were the fault of the calling process. The weight then says
+    /// nothing about the instance.
     pub(super) fn has_excused_calls(&self, now: MonoTime, instance: &str) -> bool {
         self.troubles.get(instance).and_then(|of| of.excused_at).is_some_and(|at| now.since(at) < REMEMBERED_FOR)
     }
@@ -218,7 +223,7 @@ impl Health {
                 self.extend(now, name, counts).is_slow = true;
             }
             Observation::Answered { took, .. } => self.end(now, name, now.before(took.unwrap_or_default()), counts),
-            // Another process will test it.
+            // The calling process is at fault, so another process will test the instance.
             _ if self.processes.is_at_fault(process) => {
                 let trouble = self.troubles.entry(Instance::clone(name)).or_default();
                 trouble.excused_at = Some(now);
@@ -256,7 +261,8 @@ impl Health {
         self.troubles.remove(instance);
     }
 
-    /// `is_reduced` tells whether an instance still has less than the full weight.
+    /// Updates the states, and forgets old entries. `is_reduced` tells whether an instance still has less than the full
+    /// weight.
     pub(super) fn review(&mut self, now: MonoTime, is_reduced: impl Fn(&str) -> bool) {
         self.reviewed_at = now;
         let blamed = self.processes.review(now);
@@ -275,8 +281,9 @@ impl Health {
         });
     }
 
-    /// Takes a reduced weight, and whether it `is_low` and `is_fault`. The run then keeps naming the instance once the
-    /// weight has faded. A run that began after the bad calls behind the weight may be chance.
+    /// Records a reduced weight, and whether it `is_low` and `is_fault`. The instance's run is then marked as named, so
+    /// that the instance remains an outlier after the weight has returned. A run that began after the bad calls behind
+    /// the weight is not marked, because it may be chance.
     pub(super) fn weigh(&mut self, now: MonoTime, name: &Instance, weight: &Weight, is_low: bool, is_fault: bool) {
         if !is_low && self.low_weight(name).is_none() {
             return;
@@ -306,7 +313,8 @@ impl Health {
         self.troubles.get_mut(instance)?.run.as_mut()
     }
 
-    /// Instances that have broken together are often repaired together, so the end of one run brings the other tests forward.
+    /// Removes an instance's run. Instances that have broken together are often repaired together, so the end of one
+    /// run makes the tests of the others due.
     fn take_run(&mut self, instance: &str) -> Option<Run> {
         let (run, now) = (self.troubles.get_mut(instance)?.run.take()?, self.reviewed_at);
         if run.shows_breakage(now) {
@@ -339,7 +347,8 @@ impl Health {
         run
     }
 
-    /// Quick failures overtake the last good calls. Such an answer shows no repair, so a test must follow.
+    /// Ends an instance's run with an answer. Quick failures can overtake the last good calls. An answer to a call that
+    /// began before them shows no repair, so a test must follow.
     fn end(&mut self, now: MonoTime, name: &Instance, call_began: MonoTime, counts: Counts) {
         let run = self.take_run(name);
         let ended = run.as_ref().filter(|run| !run.is_named).map(|run| run.own).unwrap_or_default();
@@ -356,7 +365,8 @@ impl Health {
         }
     }
 
-    /// An instance that has answered since the peer's run began is not named, because the peer may have a bad link.
+    /// Merges a peer's run into this host's. An instance that has answered since that run began is not named, because
+    /// the peer may have a bad link.
     fn adopt(&mut self, name: Instance, at: MonoTime, host: &HostId, report: RunReport) {
         if self.troubles.len() >= ADOPTED_MAX && !self.troubles.contains_key(&name) {
             return;
@@ -381,13 +391,14 @@ impl Health {
 /// After this long without a call, an instance has probably been removed.
 pub(super) const UNCALLED_AFTER: Duration = Duration::from_secs(180);
 
-/// One half-life of the evidence, and the three in which it is forgotten.
+/// How long blame applies, and how long it is remembered: one half-life of the evidence, and the three in which the
+/// evidence is forgotten.
 const BLAMED_FOR: Duration = Duration::from_secs(10);
 const REMEMBERED_FOR: Duration = Duration::from_secs(30);
 
 const USUAL_CALLS: f64 = 300.0;
 
-/// Libraries report failures sooner than answers.
+/// How long answers must be missing before failures count. Libraries report failures sooner than answers.
 const SILENT_AFTER: Duration = Duration::from_secs(1);
 
 /// Libraries collect their answers for up to this long.
@@ -395,8 +406,8 @@ const REPORT_DELAY: Duration = Duration::from_millis(250);
 
 const SHARE_PAUSE: Duration = Duration::from_millis(500);
 
-/// With the names of hosts, they fit in one datagram.
+/// The most calls in one report to peers. With the names of hosts, this many fit in one datagram.
 const SHARED_MAX: usize = LISTED_MAX / 4;
 
-/// The troubled instances of one service, from which peers add no further ones.
+/// Once a service has this many troubled instances, peer reports add no further ones.
 const ADOPTED_MAX: usize = 256;

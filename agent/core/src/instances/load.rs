@@ -1,12 +1,13 @@
 //! The latency of a service's healthy instances: when a call is slow, and whether they can carry the calls of the others.
 //!
-//! If they cannot, avoiding a sick instance would make every call time out in their queues. A proportional-integral
-//! controller finds the least help that keeps their latency near its usual value. It first raises the *floor*, which returns
-//! calls to the sick instances that still answer. Beyond that, a share of the calls is the *excess*. Moving that only sheds
-//! load, so it needs a latency that keeps growing (`delay`). `relief` decides where it goes.
+//! If they cannot, avoiding an unhealthy instance would make every call time out in their queues. A
+//! proportional-integral controller finds the least *relief* that keeps their latency near its usual value. It first
+//! raises the *floor*, the minimum weight of the unhealthy instances that still answer, which returns calls to them.
+//! Beyond that, a share of the calls is the *excess*. Moving the excess only sheds load, so it requires a latency that
+//! keeps growing (`delay`). `relief` decides where the excess goes.
 //!
-//! A gradual slowdown grows too. So relief is on trial until the latency is back: if a queue would have drained by now, it
-//! is withdrawn, and the higher latency is accepted.
+//! The latency of a gradual slowdown grows too. So relief is a *trial* until the latency is back: if a queue would have
+//! drained by now, the relief is withdrawn, and the higher latency is accepted.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -24,7 +25,7 @@ pub(super) struct Load {
     slow_after: Option<Duration>,
     /// The latency that a tenth of the answers exceeded before any weight was reduced.
     usual: Option<Duration>,
-    /// A higher one that relief has not lowered.
+    /// A higher latency that relief has not lowered, and that is therefore tolerated.
     accepted: Duration,
     delay: Option<Delay>,
     trial: Option<Trial>,
@@ -42,16 +43,16 @@ pub(super) enum Queue {
     #[default]
     None,
     Growing,
-    /// It has grown steeply, become long, or made a call time out.
+    /// The latency has grown steeply, become long, or made a call time out.
     Harmful,
-    /// A trial has just refuted a harmful one. It is harmful again if the next review still finds it.
+    /// A trial has just refuted a harmful queue. It is harmful again if the next review still finds it.
     Refuted,
 }
 
 /// Relief that has not yet lowered the latency.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 struct Trial {
-    /// For how long it has been as high as it may be.
+    /// How long the relief has been at its maximum.
     age: Duration,
     /// The most by which the latency has exceeded the tolerated one.
     excess: Duration,
@@ -118,8 +119,8 @@ impl Load {
         self.delay.is_some_and(|delay| self.percentile(RUN, 0) > delay.grown() + JITTER)
     }
 
-    /// This needs fewer answers, because it is further from chance, and the queue could reach the timeout before a quiet
-    /// host has had more.
+    /// Whether the latency has grown steeply. This needs fewer answers than `has_grown`, because chance is less likely
+    /// to explain it, and the queue could reach the timeout before a quiet host has had more.
     fn has_grown_steeply(&self, now: MonoTime) -> bool {
         self.delay.is_some_and(|delay| self.percentile(RUN / 2, 0) > delay.steeply_grown(now) + JITTER)
     }
@@ -142,7 +143,8 @@ impl Load {
         }
     }
 
-    /// Adjusts the relief. A queue stops growing once some hosts shed load, so the others need their word for it.
+    /// Adjusts the relief. A queue stops growing once some hosts shed load, so the other hosts must rely on their
+    /// reports of it.
     pub(super) fn review(
         &mut self,
         now: MonoTime,
@@ -234,7 +236,7 @@ impl Trial {
     }
 }
 
-/// Of two values, the median is the lower one.
+/// Returns a percentile of `values`, rounding its rank down: the median of two values is the lower one.
 pub(super) fn percentile(mut values: Vec<Duration>, percent: usize) -> Option<Duration> {
     let index = values.len().checked_sub(1)? * percent / 100;
     Some(*values.select_nth_unstable(index).1)
@@ -244,7 +246,7 @@ pub(super) fn percentile(mut values: Vec<Duration>, percent: usize) -> Option<Du
 const FULL_FLOOR: f64 = 1.0;
 const FULL_EXCESS: f64 = 2.0;
 
-/// The answers that show the usual latency, and the present one.
+/// How many of the latest answers show the usual latency, and how many show the present one.
 const KEPT: usize = 128;
 const RECENT: usize = 16;
 

@@ -1,6 +1,7 @@
 //! Which instances the DNS answers of this host's libraries list.
 //!
-//! Some load balancers answer with other addresses each time, so an address has left only if it stays away for a while.
+//! Some load balancers answer with other addresses each time, so an address counts as removed only after it has been
+//! missing for a while.
 //! One service can have several host names, and an answer says nothing about the addresses of the others.
 
 use std::collections::BTreeMap;
@@ -42,7 +43,7 @@ struct Listing {
 }
 
 impl Answer<'_> {
-    /// A long answer may still continue.
+    /// Whether the answer is complete and omits `instance`. A long answer may be continued, so it proves nothing.
     pub(super) fn lacks(&self, instance: &str) -> bool {
         !self.is_continued && self.addresses.len() < COMPLETE_BELOW && self.addresses.iter().all(|of| of != instance)
     }
@@ -53,12 +54,12 @@ impl Answer<'_> {
 }
 
 impl Lookups {
-    /// Whether libraries report their lookups, which those that keep connections do.
+    /// Whether libraries report their lookups. Libraries that keep connections open do.
     pub(super) fn are_reported(&self) -> bool {
         !self.listings.is_empty()
     }
 
-    /// Only peers have called the `foreign` instances, so they can belong to any name.
+    /// Records a DNS answer. Only peers have called the `foreign` instances, so those may belong to any host name.
     pub(super) fn record<'f>(&mut self, now: MonoTime, answer: Answer<'_>, foreign: impl Iterator<Item = &'f str>) {
         let is_alone = answer.only_address().is_some();
         let listing = Listing { name: hash(answer.name), listed_at: now, missing_since: None, is_alone };
@@ -92,13 +93,14 @@ fn hash(text: &str) -> u64 {
     Fnv::of(text.as_bytes()).mixed()
 }
 
-/// Libraries split a longer answer.
+/// An answer with fewer addresses is complete. Libraries split longer ones over several messages.
 const COMPLETE_BELOW: usize = 64;
 
 const LEFT_AFTER: Duration = Duration::from_secs(20);
 
-/// Longer than a working connection to an address and its run can last together.
+/// How long a listing is kept: longer than a working connection to the address and a following run of bad calls can
+/// last together.
 const FORGOTTEN_AFTER: Duration = Duration::from_secs(300);
 
-/// Of one service.
+/// The most addresses kept for one service.
 const LISTINGS_MAX: usize = 2_000;

@@ -27,11 +27,11 @@ pub type Faults = BTreeMap<Instance, Counts>;
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Outliers {
     own: BTreeMap<Instance, Recent>,
-    /// The calls to all instances. This number does not fade.
+    /// The calls to all instances, without decay.
     total: u64,
     /// The median of their usual latencies.
     typical: Duration,
-    /// Each with the time of its arrival.
+    /// Each peer's faults, with the time at which they arrived.
     peers: BTreeMap<HostId, (MonoTime, Faults)>,
     pub health: Health,
 }
@@ -53,7 +53,7 @@ impl Outliers {
         self.health.names().collect()
     }
 
-    /// This host's calls to an instance, and to all of them. These numbers do not fade.
+    /// This host's calls to an instance, and to all instances, without decay.
     pub fn calls(&self, instance: &str) -> [u64; 2] {
         [self.own.get(instance).map_or(0, |of| of.total), self.total]
     }
@@ -132,7 +132,7 @@ impl Outliers {
         self.health.forget(instance);
     }
 
-    /// Takes the weights as the evidence has them, before load raises any.
+    /// Decides which reduced weights show a fault. `weights` follow from the evidence alone, before `load` raises any.
     pub(super) fn review(&mut self, now: MonoTime, own: &Evidence, weights: &BTreeMap<Instance, Weight>) {
         self.own.retain(|_, of| now.since(of.called_at) < UNCALLED_AFTER);
         self.peers.retain(|_, (at, _)| now.since(*at) < UNCALLED_AFTER);
@@ -143,7 +143,8 @@ impl Outliers {
             let is_silent = own.listed.get(name).is_some_and(|of| of.run > 0);
             let latency =
                 self.own.get(name).and_then(|of| of.fault(now, weight.siblings).unwrap_or(of.all(now)).mean_latency());
-            // Only its own answers tell a host whether slow calls are usual. Until then, a peer's run names the instance.
+            // Only its own answers tell a host whether slow calls are usual. Until it has some, only a peer's run makes
+            // the instance an outlier.
             let may_be_usual = latency.is_none_or(|took| self.is_slow_by_design(name, took));
             if may_be_usual && !is_silent && weight.at_any_speed().weight >= LOW {
                 self.health.accept_weight(name);
@@ -159,7 +160,9 @@ impl Outliers {
         }
     }
 
-    /// A caller that stays on a slow instance, as an ordered list does, never gets the prompt answer that would blame it.
+    /// Whether this host or a peer blames the instance. A caller that stays on a slow instance, as an ordered list
+    /// does, never gets the prompt answer from a sibling that would blame it. So a lasting run of slow answers counts
+    /// too.
     fn is_blamed(&self, now: MonoTime, instance: &str, suspected_for: Duration) -> bool {
         let participations =
             self.health.run(instance).is_some_and(|run| run.is_slow && now.since(run.latest) < STAYS_FOR / 2);
@@ -170,7 +173,7 @@ impl Outliers {
         (is_blamed || participations && suspected_for >= STAYS_FOR) && !self.health.has_excused_calls(now, instance)
     }
 
-    /// Whether an instance is usually slower than its siblings, and `took` no longer than such an instance may.
+    /// Whether an instance is usually slower than its siblings, and `took` is within what such a difference explains.
     fn is_slow_by_design(&self, instance: &str, took: Duration) -> bool {
         let usual = self.own.get(instance).and_then(Recent::usual_latency).unwrap_or(took);
         usual > self.typical.mul_f64(EQUAL_MAX) && took < self.typical.mul_f64(BY_DESIGN_MAX)
@@ -199,7 +202,7 @@ fn usual(weight: Option<&Weight>) -> Counts {
     weight.map(|of| of.siblings).unwrap_or_default()
 }
 
-/// A higher weight may be chance.
+/// A weight below this is low. A higher one may be chance.
 const LOW: f64 = 0.5;
 
 /// How many times slower than its siblings an equal instance can be, and one on a smaller or more distant machine. An
@@ -210,22 +213,22 @@ const BY_DESIGN_MAX: f64 = 5.0;
 /// What an outlier's answer counts for in its usual latency, so that a fault needs thousands of answers to become usual.
 const OUTLIER_ANSWER: f64 = 0.01;
 
-/// The surprise of about four slow calls in a row, and the smaller one that confirms a lasting suspicion. Lower values let
-/// a heavy tail pass, and higher ones delay the news of a real fault.
+/// The `surprise` of about four slow calls in a row, and the smaller one that confirms a lasting suspicion. With lower
+/// values a heavy tail of latencies would look like a fault, and higher ones delay the detection of a real fault.
 const BEYOND_CHANCE: f64 = 10.0;
 const CONFIRMING: f64 = 7.0;
 
-/// Until a weight is reduced, peers report only after bad calls.
+/// How long a suspicion waits for full peer reports. Until a weight is reduced, peers report only after bad calls.
 const PEERS_REPORT_IN: Duration = Duration::from_secs(2);
 
-/// A caller with connections leaves a slow instance sooner.
+/// After this long, a caller is taken to stay on a slow instance. One that keeps connections leaves it sooner.
 const STAYS_FOR: Duration = Duration::from_secs(10);
 
-/// The first call of a peer's fault, after one half-life.
+/// The bad calls with which a peer blames an instance: what the first call of its fault counts for after one half-life.
 const BLAMED_MIN: f64 = 0.125;
 
-/// Two half-lives of the evidence.
+/// A weight that is low for this long is not chance. This is two half-lives of the evidence.
 const CHANCE_FADES_IN: Duration = Duration::from_secs(20);
 
-/// As for the evidence.
+/// The most peers whose faults are kept. The same limit applies to their evidence.
 const PEERS_MAX: usize = 64;

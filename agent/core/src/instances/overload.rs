@@ -13,7 +13,8 @@ impl Instances {
         if !is_weighted(service, registry.services(), context.policies) {
             return;
         }
-        // While overdue calls limit a service, its weights avoid them. Once they do, the limit ends.
+        // While overdue calls limit a service, its weights steer calls away from the instances that hold them. Once
+        // callers avoid those instances, the limit ends.
         if registry.services().view(name).is_some_and(|of| of.backlog_reason().is_some()) {
             siblings.record_limit();
             registry.excuse_overdue_calls(context, name, siblings.avoided_calls());

@@ -1,8 +1,8 @@
 //! This host's recent calls to one instance, and where among them its fault began.
 //!
-//! A sick instance gets only a trickle, so its healthy past would dominate any average. The calls are therefore kept in
-//! stretches, each from a bad call that followed a good one. The fault begins with the stretch from which the calls are
-//! least likely to be the usual ones.
+//! An unhealthy instance gets only a trickle of calls, so its healthy past would dominate any average. The calls are
+//! therefore kept in *stretches*, each of which starts with a bad call that followed a good one. The fault begins with
+//! the stretch from which the calls are least likely to match the baseline.
 
 use std::ops::Add;
 use std::time::Duration;
@@ -13,31 +13,32 @@ use crate::time::MonoTime;
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct Recent {
-    /// The numbers have faded until then.
+    /// The time of the latest call. The counts have been decayed up to this time.
     pub(super) called_at: MonoTime,
-    /// This number does not fade.
+    /// The number of all calls, without decay.
     pub(super) total: u64,
     calls: f64,
     all: Tally,
-    /// The number of its latest timed answers, and the mean logarithm of their seconds. Neither fades with time.
+    /// The number of its latest timed answers, and the mean logarithm of their durations in seconds. Neither decays
+    /// with time.
     usual: (f64, f64),
-    /// Each after its start, the oldest first.
+    /// The stretches with their start times, oldest first.
     stretches: Vec<(MonoTime, Tally)>,
 }
 
-/// Some calls to an instance. All numbers fade with their age.
+/// A group of calls to an instance. All numbers decay with age.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub(super) struct Tally {
     pub(super) counts: Counts,
-    /// The bad call that began a stretch.
+    /// What remains of the bad call that began a stretch, after decay.
     first: f64,
-    /// The answers with a duration, and the sum of those.
+    /// The number of answers with a duration, and the sum of their durations.
     timed: f64,
     seconds: f64,
 }
 
 impl Recent {
-    /// Counts calls towards its share.
+    /// Counts calls towards the instance's share of the traffic.
     pub(super) fn count(&mut self, now: MonoTime, calls: u32) {
         let kept = self.kept_at(now);
         let stretches = self.stretches.iter_mut().map(|(_, tally)| tally);
@@ -47,7 +48,7 @@ impl Recent {
         (self.called_at, self.total) = (now, self.total.saturating_add(calls.into()));
     }
 
-    /// Adds what calls that are already counted have shown. `counts` omits those that were overdue before.
+    /// Adds the outcome of calls that `count` has already counted. `counts` omits those that were overdue before.
     pub(super) fn add(&mut self, observation: Observation, calls: u32, counts: Counts) {
         let (mut added, calls) = (Tally { counts, ..Tally::default() }, f64::from(calls));
         let mut at = self.called_at;
@@ -83,7 +84,7 @@ impl Recent {
         Duration::try_from_secs_f64(self.usual.1.exp()).ok().filter(|_| self.usual.0 > 0.0)
     }
 
-    /// Its calls, including those that have shown nothing.
+    /// The instance's recent calls, including those that say nothing about its health.
     pub(super) fn calls(&self, now: MonoTime) -> f64 {
         self.calls * self.kept_at(now)
     }
@@ -115,7 +116,8 @@ impl Recent {
 }
 
 impl Tally {
-    /// A fault begins with a bad call by definition, so that call would inflate its rate. It counts for less.
+    /// The counts from which to estimate a fault's rate. A fault begins with a bad call by definition, so that call
+    /// would inflate the rate, and is discounted.
     pub(super) fn sample(self) -> Counts {
         let bad = Counts { good: 0.0, ..self.counts };
         self.counts - bad.times((1.0 - FIRST_CALL) * self.first / bad.calls().max(f64::MIN_POSITIVE))
@@ -151,18 +153,20 @@ pub(super) fn surprise(seen: Counts, usual: Counts) -> f64 {
     of_kind(seen.failed, usual.failed) + of_kind(seen.slow, usual.slow)
 }
 
-/// Older ones are joined.
+/// Beyond this number, the two oldest stretches are merged.
 const STRETCHES_MAX: usize = 8;
 
-/// Many more than the slow answers that make an instance an outlier.
+/// The answers over which the usual latency is averaged: many more than the slow answers that make an instance an
+/// outlier.
 const USUAL_ANSWERS: f64 = 200.0;
 
 /// What the first call of a fault counts for.
 const FIRST_CALL: f64 = 0.25;
 
-/// A heavy tail makes this share of the calls slow, although a few recent ones to the siblings may not show it.
+/// The bounds on the expected rate of bad calls. A heavy tail of latencies makes the lower share slow, although a few
+/// recent calls to the siblings may not show it.
 const USUAL_MIN: f64 = 0.03;
 const USUAL_MAX: f64 = 0.5;
 
-/// One bad call fades to this in 100 s.
+/// A stretch with fewer bad calls is dropped. One bad call decays to this in 100 s.
 const FORGOTTEN: f64 = 0.001;

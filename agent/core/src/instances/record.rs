@@ -8,19 +8,19 @@ use crate::time::MonoTime;
 /// What a balancer has seen of a call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Observation {
-    /// It is slow, and still waits for its answer.
+    /// The call is slow, and still waits for its answer.
     Overdue,
     /// A call that `was_overdue` has already been counted.
     Answered {
         took: Option<Duration>,
         was_overdue: bool,
-        /// As a 404 is.
+        /// Whether the answer is one that breakers ignore, such as a 404.
         is_ignored: bool,
     },
     Failed {
         was_overdue: bool,
     },
-    /// It was overdue, and was cancelled because another attempt has answered.
+    /// The call was overdue, and was cancelled because another attempt was answered first.
     Overtaken,
 }
 
@@ -33,9 +33,9 @@ pub(super) struct Record {
     /// Since its latest answer: the failed calls, and the overdue ones with the time of the first.
     pub(super) failures: u32,
     overdue: Option<(u32, MonoTime)>,
-    /// The calls since then that were overtaken during a hang.
+    /// The calls since its latest answer that were overtaken during a hang.
     overtaken: u32,
-    /// When any call was last overtaken since then.
+    /// When a call was last overtaken, unless the instance has answered since.
     pub(super) overtaken_at: Option<MonoTime>,
     /// Whether a peer or a sibling has suggested a repair since its latest call.
     pub(super) may_be_back: bool,
@@ -43,17 +43,17 @@ pub(super) struct Record {
     pub(super) answered_at: MonoTime,
     waiting: Waiting,
     latencies: VecDeque<Duration>,
-    /// How many of the latest of those belong to ignored answers.
+    /// How many of the newest `latencies` in a row belong to ignored answers.
     ignored: usize,
 }
 
-/// The calls that have become overdue since the instance last answered one that was. Prompt answers do not matter.
+/// The calls that have become overdue since the instance last answered an overdue call. Prompt answers do not reset it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 struct Waiting {
     calls: u32,
-    /// Since when none of them has timed out.
+    /// When the first of them became overdue, or when one last ended without an answer.
     since: MonoTime,
-    /// Whether several have hung. It outlasts their timeouts, until the instance has recovered.
+    /// Whether several calls have hung. This remains set after their timeouts, until the instance has recovered.
     has_hung: bool,
 }
 
@@ -67,7 +67,8 @@ impl Record {
                 (*overdue, self.latest_overdue_at) = (overdue.saturating_add(calls), now);
             }
             Observation::Overtaken => {
-                // It has not waited long enough to show a hang. But it must not end one that other calls have shown.
+                // An overtaken call has not waited long enough to show a hang. But it must not end a hang that other
+                // calls have shown.
                 if self.hung(now, Duration::ZERO).is_some() {
                     self.overtaken = self.overtaken.saturating_add(calls);
                 }
@@ -100,7 +101,8 @@ impl Record {
             .saturating_add(hung.max(self.silence(now, now, slow_after).unwrap_or_default() as u32))
     }
 
-    /// Notes whether its overdue calls hang. Those of a slow instance end as its earlier answers did.
+    /// Decides whether the instance's overdue calls hang. If it is only slow, they take about as long as its earlier
+    /// answers.
     pub(super) fn review(&mut self, now: MonoTime, slow_after: Duration) {
         let patience = slow_after.max(HUNG_AFTER).max(2 * self.slowest().unwrap_or_default());
         let Waiting { calls, since, has_hung } = &mut self.waiting;
@@ -137,8 +139,9 @@ impl Record {
         self.latencies.iter().copied()
     }
 
-    /// The fewest slow calls that its silence stands for. A balancer avoids an instance at which its calls hang, so no
-    /// new evidence would show that it is still frozen. The number grows only `until` a sibling's latest answer.
+    /// The least number of slow calls that the instance's silence counts as. A balancer avoids an instance at which its
+    /// calls hang, so no new evidence would show that it is still frozen. The number grows only `until` a sibling's
+    /// latest answer.
     pub(super) fn silence(&self, now: MonoTime, until: MonoTime, slow_after: Duration) -> Option<f64> {
         let (calls, since) = self.hung(if self.holds_calls() { now } else { until }, slow_after)?;
         let waiting = if until.since(self.latest_overdue_at) < WAITING_MAX { calls.min(WAITING_CALLS_MAX) } else { 1 };
@@ -200,9 +203,10 @@ pub(super) const HUNG_AFTER: Duration = Duration::from_secs(2);
 
 const DRAINED_AFTER: Duration = Duration::from_secs(10);
 
-/// For each call that waits. A single one may be a long call, and leaves a quarter of the weight.
+/// The most slow calls that one waiting call counts as. A single one may just be a long call, and leaves a quarter of
+/// the weight.
 pub(super) const SILENCE_MAX: f64 = 2.0;
 const WAITING_CALLS_MAX: u32 = 4;
 
-/// Older calls may have been abandoned, so together they count as one.
+/// Calls that have been overdue for longer may have been abandoned, so together they count as one.
 const WAITING_MAX: Duration = Duration::from_secs(30);

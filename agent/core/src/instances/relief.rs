@@ -7,15 +7,16 @@ pub(super) enum Relief {
     /// The weights apply fully.
     #[default]
     None,
-    /// The sick instances that still answer keep at least this weight.
+    /// The unhealthy instances that still answer keep at least this weight.
     Floor(f64),
-    /// Those have the full weight, and this share of the calls ignores all weights.
+    /// The unhealthy instances that still answer have the full weight, and this share of the calls ignores all weights.
     Spread { share: f64, is_harmful: bool },
-    /// A sick instance would not serve the excess either, so the service's overload control rejects it, if there is any.
+    /// An unhealthy instance would not serve the excess calls either, so the service's overload control rejects them,
+    /// if there are any.
     Reject { floor: f64, has_excess: bool },
 }
 
-/// What the sick instances would do with further calls.
+/// What the unhealthy instances would do with further calls.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Sick {
     Answer,

@@ -20,11 +20,11 @@ pub struct LatestCall {
 
 #[derive(Clone, Debug, PartialEq)]
 pub struct RunReport {
-    /// From its first call to its latest.
+    /// The time from the run's first call to its latest.
     pub lasted: Duration,
-    /// `None` for the reporting host.
+    /// The host that made the first call, or `None` for the reporting host.
     pub first_host: Option<HostId>,
-    /// Those of the reporting host.
+    /// The reporting host's calls in the run.
     pub calls: Counts,
     pub is_confirmed: bool,
     pub is_slow: bool,
@@ -42,15 +42,15 @@ pub struct Run {
     /// Whether it consists of slow answers.
     pub is_slow: bool,
     pub(super) is_named: bool,
-    /// Whether a peer names it, and so must hear of its end.
+    /// Whether a peer shows the instance as an outlier, and so must be told when the run ends.
     pub(super) is_known_to_peers: bool,
     pub(super) latest: MonoTime,
     pub(super) own: Counts,
     of_peers: BTreeMap<HostId, Counts>,
-    /// The probability of the bad calls that have repeated the first, and the time of the last of those.
+    /// The probability that chance explains the bad calls after the first one, and the time of the last of them.
     chance: f64,
     repeated_at: MonoTime,
-    /// The probability of that call, until it is blamed on the instance.
+    /// The probability of that last call. It enters `chance` once the call is blamed on the instance.
     unblamed: Option<f64>,
     /// The call from which the pause before the next test counts, and its host if that is a peer.
     paused: (MonoTime, Option<HostId>),
@@ -61,7 +61,7 @@ pub struct Run {
 }
 
 impl Run {
-    /// Those of all hosts.
+    /// The calls of all hosts in this run.
     pub fn calls(&self) -> Counts {
         self.of_peers.values().copied().sum::<Counts>() + self.own
     }
@@ -78,7 +78,7 @@ impl Run {
         (self.of_peers.len() as u32 + u32::from(self.own.calls() > 0.0)).max(1)
     }
 
-    /// Whether it only asks for a test.
+    /// Whether the run has no bad calls, and exists only to ask for a test.
     pub(super) fn is_empty(&self) -> bool {
         !self.is_named && self.own.bad() == 0.0
     }
@@ -102,7 +102,8 @@ impl Run {
         self.chance *= self.unblamed.take().unwrap_or(1.0);
     }
 
-    /// An overdue call may still be answered, and libraries report answers later than failures.
+    /// Whether chance cannot explain the run. That is decided only a while after its last repeated bad call, because an
+    /// overdue call may still be answered, and libraries report answers later than failures.
     pub(super) fn is_beyond_chance(&self, now: MonoTime) -> bool {
         self.chance < CHANCE_MAX && now.since(self.repeated_at) >= HUNG_AFTER
     }
@@ -119,15 +120,16 @@ impl Run {
         self.pause(now, None);
     }
 
-    /// Notes that a lookup has lacked the instance. A test that has just begun has then gone elsewhere.
+    /// Notes that a DNS answer did not list the instance. A test that has just begun has then gone to another instance.
     pub(super) fn miss_test(&mut self, now: MonoTime) {
         if self.paused.1.is_none() && self.latest < self.paused.0 && now.since(self.paused.0) < HUNG_AFTER {
             (self.is_test_owed, self.answers_at_test) = (true, None);
         }
     }
 
-    /// Each host has another `stagger` from 0 to 1, so that the first test spares the other hosts theirs. The host that
-    /// has made the latest call goes last, so that one bad link cannot fail all tests.
+    /// Whether this host should test the instance now. Each host has a different `stagger` from 0 to 1, so that the
+    /// first test makes those of the other hosts unnecessary. The host that made the latest call goes last, so that one
+    /// bad link cannot fail all tests.
     pub(super) fn is_test_due(&self, now: MonoTime, stagger: f64, answers: u64) -> bool {
         let (since, peer) = &self.paused;
         let (pause, window) = match (self.is_named, since.since(self.began) < SHORT_FAULT) {
@@ -185,14 +187,17 @@ const EARLY_TESTS: (Duration, Duration) = (Duration::from_secs(15), Duration::fr
 const LATER_TESTS: (Duration, Duration) = (Duration::from_secs(60), Duration::from_secs(12));
 const SHORT_FAULT: Duration = Duration::from_secs(60);
 
-/// A peer's times are late by the transit of their messages, so two reports can date one call differently.
+/// The tolerance for a peer's times. They are late by the transit time of its messages, so two reports can date one
+/// call differently.
 pub(super) const CLOCK_ERROR: Duration = Duration::from_millis(100);
 
-/// A rare caller must not lose most of its calls to tests.
+/// The answers that a host needs between two tests, so that a rare caller does not lose most of its calls to tests.
 const ANSWERS_PER_TEST: u64 = 10;
 
-/// After a restart or a pause, the weight returns the calls sooner than a test would.
+/// A run must last this long before its instance is out. After a restart or a pause, the recovering weight brings calls
+/// back sooner than a test would.
 const BROKEN_AFTER: Duration = Duration::from_secs(10);
 
-/// One failed test is enough, unless so many calls fail on all instances.
+/// A less probable run is not chance. So one failed test is enough, unless this share of the calls fails on all
+/// instances.
 const CHANCE_MAX: f64 = 0.03;

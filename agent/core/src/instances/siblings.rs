@@ -21,7 +21,7 @@ use crate::time::MonoTime;
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Siblings {
     records: BTreeMap<Instance, Record>,
-    /// It lists the same instances as `records`.
+    /// This host's evidence. It lists the same instances as `records`.
     own: Evidence,
     peers: BTreeMap<HostId, Evidence>,
     weights: BTreeMap<Instance, Weight>,
@@ -37,7 +37,7 @@ pub struct Siblings {
     offered: (u32, MonoTime),
     answered_at: MonoTime,
     reviewed_at: MonoTime,
-    /// Whether bad or delayed calls, or a peer's evidence, have arrived since then.
+    /// Whether bad or delayed calls, or a peer's evidence, have arrived since the last review.
     has_news: bool,
     /// The instances that were called since evidence was last shared, and whether any call was bad or ended a run.
     unshared: BTreeMap<Instance, bool>,
@@ -98,7 +98,7 @@ impl Siblings {
         if self.offered.0 > 0 { self.offered.0 as usize } else { self.records.iter().filter(is_used).count() }
     }
 
-    /// From when a call is slow, once that is known.
+    /// The latency above which a call is slow, once that is known.
     pub fn slow_after(&self) -> Option<Duration> {
         self.load.slow_after()
     }
@@ -107,7 +107,8 @@ impl Siblings {
     pub fn spread(&self) -> f64 {
         match self.relief {
             Relief::Reject { .. } => 0.0,
-            // Quick answers would make that instance the least busy one.
+            // An instance gives only ignored answers. They are quick, so a balancer would take it for the least busy
+            // one.
             _ if self.weights.is_empty() && self.ignoring().next().is_some() => 1.0,
             Relief::Spread { share, .. } => share,
             Relief::None | Relief::Floor(_) => 0.0,
@@ -210,7 +211,8 @@ impl Siblings {
             if self.is_dead(instance) {
                 self.records.values_mut().for_each(|of| of.may_be_back = true);
             }
-            // Peers report failures sooner than answers, so their runs would add up although most calls succeed.
+            // Reset the peers' runs. Peers report failures sooner than answers, so their runs would add up although
+            // most calls succeed.
             self.peers.values_mut().filter_map(|peer| peer.listed.get_mut(instance)).for_each(|of| of.run = 0);
             if let Some(took) = took.filter(|_| !self.weights.contains_key(instance)) {
                 self.load.record(now, &name, took);
@@ -270,7 +272,7 @@ impl Siblings {
         self.are_workers_short = true;
     }
 
-    /// The overdue calls at instances that callers have turned away from. They say nothing about further calls.
+    /// The overdue calls at instances that callers now avoid. They say nothing about further calls.
     pub fn avoided_calls(&self) -> u64 {
         let (avoided, others): (Vec<_>, Vec<_>) =
             self.records.iter().partition(|(name, _)| self.weights.get(*name).is_some_and(|of| of.weight < 0.5));
@@ -348,7 +350,8 @@ impl Siblings {
         self.relief = Relief::of(&self.load, sick);
     }
 
-    /// The runs of peers can add up by chance, so only this host's own calls keep the floor from an instance.
+    /// Raises the reduced weights to the floor. The runs of peers can add up by chance, so only this host's own calls
+    /// exclude an instance from that.
     fn apply_floor(&mut self) {
         for (name, of) in &mut self.weights {
             let is_useless =
@@ -383,7 +386,8 @@ impl Siblings {
             if let Some(slow) = record.silence(now, self.answered_at, slow_after) {
                 (of.counts.good, of.counts.slow) = (0.0, of.counts.slow.max(slow - of.counts.failed));
             }
-            // Until their timeout, they would otherwise look no worse than the answers of a distant sibling.
+            // Count hung calls as failed. Until their timeout, they would otherwise look no worse than the answers of a
+            // distant sibling.
             if record.holds_calls() {
                 of.counts = of.counts.with_overdue_failed(record.waiting_calls() as f64);
             }
@@ -394,7 +398,8 @@ impl Siblings {
         let hosts = || [&self.own].into_iter().chain(self.peers.values());
         let suspects = hosts().flat_map(|evidence| &evidence.listed).filter(|(_, of)| of.counts.bad() > NEGLIGIBLE);
         let suspects: BTreeSet<_> = suspects.map(|(name, _)| name).collect();
-        // An instance that ignores its calls keeps its weight, but is no model for its siblings' speed.
+        // An instance that gives only ignored answers keeps its weight, but its siblings' speed is not compared with
+        // it.
         let mut conditions: BTreeMap<_, _> = suspects.into_iter().map(|name| (&**name, self.condition(name))).collect();
         for name in self.ignoring() {
             let condition = conditions.entry(name).or_default();
@@ -462,8 +467,8 @@ impl Siblings {
         healthy.filter(|of| of.has_successes() == has_successes).filter_map(slowest).collect()
     }
 
-    /// A bad call is shared at once, unless the siblings explain it and all have their full weight. Other calls matter only
-    /// for a reduced weight.
+    /// Returns this host's evidence if it is due to be sent to peers. A bad call is shared at once, unless the siblings
+    /// explain it and all have their full weight. Other calls matter only for a reduced weight.
     fn share(&mut self, now: MonoTime) -> Option<Evidence> {
         let total = self.own.total(|_| true);
         let excess = |name: &str| Comparison::of_host(name, &self.own, (Condition::Healthy, total), true).excess();
@@ -485,13 +490,14 @@ impl Siblings {
     }
 }
 
-/// A lone bad call exceeds this only on a host that has too few calls to judge by.
+/// The excess of bad calls that is worth sharing. A single bad call exceeds it only on a host that has too few calls to
+/// judge by.
 const SUSPECT: f64 = 0.25;
 
-/// A lower floor returns hardly any calls.
+/// The lowest floor for which an instance is shown as needed. A lower one returns hardly any calls to it.
 const FLOOR_SHOWN: f64 = 0.1;
 
-/// As for the endpoints of a service.
+/// Up to this many failing instances are not an outage of the service. The same number applies to its endpoints.
 const FEW: usize = 4;
 const RECENT: Duration = Duration::from_secs(10);
 

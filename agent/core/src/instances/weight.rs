@@ -2,20 +2,22 @@
 
 use super::evidence::{Counts, Evidence, InstanceEvidence};
 
-/// Why an instance gets less than its share.
+/// The reduced weight of an instance, and the evidence for it.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Weight {
     /// Relative to a healthy sibling's 1.
     pub weight: f64,
-    /// Whether it answers nothing, so that an ordered list leaves it.
+    /// Whether the instance answers nothing, so that a balancer with an ordered list moves on to the next one.
     pub is_failing: bool,
-    /// The calls that have decided, and the number of hosts that made them.
+    /// The calls on which the weight is based: those to the instance, those to its siblings, and the number of hosts
+    /// that made them.
     pub calls: Counts,
     pub siblings: Counts,
     pub hosts: u32,
 }
 
-/// Sick instances would excuse each other, so each is compared only with its siblings in the best condition.
+/// How well an instance works. Unhealthy instances would excuse each other, so each is compared only with its siblings
+/// in the best condition.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Condition {
     #[default]
@@ -39,7 +41,7 @@ pub(super) struct Comparison {
 }
 
 impl Weight {
-    /// What remains of it if only failures and silence count.
+    /// The weight if slow answers are disregarded, so that only failures and unanswered calls count.
     pub fn at_any_speed(self) -> Self {
         if self.is_failing {
             return self;
@@ -94,7 +96,8 @@ impl Comparison {
         self.siblings.calls() > super::evidence::NEGLIGIBLE
     }
 
-    /// Slow answers excuse no failure, and count only beside a healthy sibling, which would answer sooner.
+    /// The bad calls that the siblings do not explain. Slow answers of siblings excuse no failure. The instance's own
+    /// slow answers count only if it has a healthy sibling, which would answer sooner.
     pub(super) fn excess(&self) -> f64 {
         let Self { calls, siblings, .. } = *self;
         let excess = |calls: Counts, siblings: Counts, unseen| calls.excess(siblings.with_unseen(unseen, calls));
@@ -153,9 +156,10 @@ const EXCESS_FREE: f64 = 1.0;
 /// More evidence is discarded, so that any fault is forgotten in three half-lives.
 pub(super) const EXCESS_MAX: f64 = 8.0;
 
-/// What is assumed of siblings with few calls, such as a canary or a backup. They may have missed a rate of failures that
-/// all instances share, so they excuse about 15 % of bad calls. But their first failure excuses no dead instance.
+/// The calls that are assumed for siblings with few calls, such as a canary or a backup. Their few calls may not show a
+/// failure rate that all instances share, so they excuse about 15 % of bad calls. But their first failure does not
+/// excuse a dead instance.
 const UNSEEN: Counts = Counts { good: 15.0, failed: 1.0, slow: 0.0 };
 
-/// Envoy ejects after as many consecutive errors by default.
+/// The consecutive bad calls after which an instance is failing. Envoy ejects after as many by default.
 const FAILING_RUN: u32 = 5;

@@ -31,11 +31,11 @@ fn is_invisible(c: char) -> bool {
 fn shows(character: char, before: Option<char>, after: Option<char>) -> bool {
     let Some(before) = before else { return false };
     match character {
-        // Arabic letters are joined or parted by what stands between two of them; Indic ones also at a word's end.
+        // A joiner has an effect between two Arabic letters, and after an Indic letter also at the end of a word.
         '\u{200c}' | '\u{200d}' if is_arabic(before) => after.is_some_and(is_arabic),
         '\u{200c}' | '\u{200d}' if is_indic(before) => true,
         '\u{200d}' => is_symbol(before) && after.is_some_and(is_symbol),
-        // 1 and a keycap, ❤ in colour, a variant ideograph in a personal name.
+        // Variation selectors: the keycap emoji of a digit, ❤ in colour, or a variant ideograph in a personal name.
         '\u{fe00}'..='\u{fe0f}' | '\u{e0100}'..='\u{e01ef}' => {
             is_symbol(before) || is_ideograph(before) || after == Some('\u{20e3}')
         }

@@ -44,5 +44,5 @@ pub(super) const SEPARATOR: &str = "*";
 /// noncharacter, which Unicode reserves for a program's internal use. An invisible one would break their `status`.
 pub(super) const PEER_SEPARATOR: &str = "\u{fdd0}";
 
-/// The limit of Kubernetes.
+/// The longest namespace in bytes, as in Kubernetes.
 pub const NAMESPACE_MAX: usize = 63;

@@ -1,4 +1,4 @@
-//! Names at their limits: standing on each, and one step past it.
+//! Tests names at each limit, and one step past it.
 
 use super::{
     HOST_ID_MAX, HOST_NAME_MAX, HostId, NAME_MAX, NAMESPACE_MAX, NAMESPACED_MAX, NameError, SEGMENTS_MAX, ServiceName,

@@ -1,7 +1,8 @@
 //! Decides which rejections count as avoided failures. All amounts are in millionths of a call.
 //!
-//! The service may have recovered since its last failure. So a rejection counts once a call that began after it has failed.
-//! Calls that begin in the last seconds of a hang are answered, and this leaves them out.
+//! The service may have recovered since its last failure. So a rejection counts only once a call that began after it
+//! has failed. This leaves out the rejections in the last seconds of a hang, because calls that begin then are
+//! answered.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -10,7 +11,7 @@ use crate::time::MonoTime;
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct UnconfirmedRejections {
-    /// Each amount was rejected by its time. Oldest first.
+    /// The unconfirmed amounts, each with the time by which it was rejected. Oldest first.
     pending: VecDeque<(MonoTime, u64)>,
     /// The known failures at the latest rejection.
     failures: u64,

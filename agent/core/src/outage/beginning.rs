@@ -1,4 +1,5 @@
-//! Tells an overload from the recovery after an outage. Both hold a ramp back, but only one is the cause of its incident.
+//! Distinguishes an overload from the recovery after an outage. Both hold a ramp back, but only an overload is the
+//! cause of its incident.
 
 use std::time::Duration;
 
@@ -46,11 +47,12 @@ impl Beginning {
     }
 }
 
-/// A cold service may hold a ramp for less than this.
+/// An overload that lasts this long is no longer attributed to the outage. A cold service may hold a ramp for a shorter
+/// time.
 pub(super) const LASTING_OVERLOAD: Duration = Duration::from_secs(30);
 
-/// An overloaded service keeps answering, however late.
+/// A service without a success for this long is down. An overloaded one keeps answering, however late.
 const DOWN_AFTER: Duration = Duration::from_millis(1_500);
 
-/// A trip in an overload is shorter.
+/// A service without a success for this long is down again. A trip during an overload is shorter.
 const RELAPSED_AFTER: Duration = Duration::from_secs(10);

@@ -32,7 +32,7 @@ pub(super) struct ErrorRate {
 #[derive(Clone, Debug)]
 pub struct Onset {
     pub at: MonoTime,
-    /// When its caller began to wait in vain.
+    /// When the caller began to wait for the failed call.
     pub began: MonoTime,
     pub kind: String,
     /// The counts just before it.
@@ -45,7 +45,7 @@ pub struct Episode {
     /// The time of the last failure that belongs to it, and the counts just after.
     pub last_at: MonoTime,
     last: CallCount,
-    /// Its latest calls up to that failure.
+    /// The episode's latest calls, up to that failure.
     recent: Sample,
     /// Whether the calls of the whole cluster have shown it.
     is_shared: bool,
@@ -58,7 +58,7 @@ pub struct Episode {
 pub(super) struct PooledSpan {
     pub(super) length: Duration,
     pub(super) own: CallCount,
-    /// Those of all hosts.
+    /// The calls of all hosts.
     pub(super) all: CallCount,
 }
 
@@ -307,7 +307,8 @@ const BATCH_TIME: Duration = Duration::from_secs(1);
 const QUIET_MAX: Duration = Duration::from_secs(30);
 const IDLE_MAX: Duration = Duration::from_secs(300);
 
-/// If nearly all calls failed, a few successes over some time end an episode. A quiet host has no more.
+/// If nearly all calls failed, a few successes over some time end an episode. A quiet host makes no more calls than
+/// that.
 const TOTAL_RATE: f64 = 0.9;
 const BACK_CALLS: f64 = 2.0;
 const BACK_AFTER: Duration = Duration::from_secs(10);
@@ -323,7 +324,7 @@ const RECENT_CALLS: f64 = 200.0;
 /// This many consecutive failures continue an episode, however many calls succeeded before them.
 const RELAPSE_STREAK: u64 = 5;
 
-/// This many start an episode, if they began before the last one ended.
+/// This many consecutive failures start an episode, if they began before the last episode ended.
 const UNRECOVERED_STREAK: u64 = 3;
 
 /// The fewest calls that show the cluster's present rate.
@@ -332,13 +333,13 @@ const POOLED_CALLS_MIN: u64 = 40;
 /// Every host tests the pooled calls, so each needs stronger evidence.
 const POOLED_SURPRISE: f64 = 1.3;
 
-/// Enough where a peer, or later failures, have confirmed the episode.
+/// The lower evidence that suffices where a peer, or later failures, have confirmed the episode.
 const SUPPORTED_SURPRISE: f64 = 0.25;
 
 /// An episode whose evidence has fallen this low was chance.
 const DOUBT: f64 = 0.85;
 
-/// The hull of n random points has about ln(n) corners.
+/// The most possible starts that are kept. The hull of n random points has about ln(n) corners.
 const CANDIDATES_MAX: usize = 12;
 
 #[cfg(test)]

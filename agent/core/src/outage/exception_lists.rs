@@ -45,6 +45,6 @@ impl ExceptionLists {
     }
 }
 
-/// Twice the default `failure_threshold`.
+/// The errors that a list must miss to be reported: twice the default `failure_threshold`.
 const MANY: u64 = 20;
 const KEPT_FOR: Duration = Duration::from_secs(600);

@@ -20,8 +20,8 @@ pub struct FailingPeriod {
 }
 
 impl FailingPeriod {
-    /// Returns the period after a failure, given the incident's age, the service's completed calls with the incident's
-    /// failures, and its rejections. That is `None` if its calls can no longer be counted.
+    /// Returns the period after a further failure, or `None` if its calls can no longer be counted. `age` and
+    /// `rejected` are the incident's. `ended` has all completed calls of the service, and the failures of the incident.
     pub(super) fn after_failure(
         self,
         age: Duration,

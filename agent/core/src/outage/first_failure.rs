@@ -61,7 +61,7 @@ pub struct KindFailures {
     /// The normalised cause, independent of spelling.
     met: Option<Cause>,
     pub calls: u64,
-    /// The recent ones of the latest outage that count.
+    /// Its recent calls in the latest outage that count as failures.
     in_outage: u64,
     pub last: MonoTime,
     /// Whether the policy counts them as failures.
@@ -187,7 +187,8 @@ impl Failures {
         }
     }
 
-    /// Starts or ends a service's episode. Below a tripped ancestor it has none, because its calls are that one's probes.
+    /// Starts or ends a service's episode. Below a tripped ancestor it has none, because its calls are the ancestor's
+    /// probes.
     pub fn review(&mut self, registry: &Registry, now: MonoTime, name: &ServiceName, fails_on_peer: bool) {
         let mut ancestors = levels(name.as_str()).skip(1).filter_map(|path| registry.services().view(path));
         let is_explained = ancestors.any(is_tripped);
@@ -375,7 +376,8 @@ fn failing_for(peer: &PeerReport) -> Option<Duration> {
 /// A trip within this time of an outage's first failure is attributed to that failure.
 const LATELY: Duration = Duration::from_secs(10);
 
-/// A longer call was probably a stream, which was served for most of that time.
+/// A timeout is dated from the start of its call, up to this duration. A longer call was probably a stream, which was
+/// served for most of that time.
 const TIMEOUT_MAX: Duration = Duration::from_secs(65);
 
 /// Beyond this count the earlier failures of an outage fade, so that its cause follows a change.

@@ -33,7 +33,7 @@ pub struct Incident {
     pub trigger: Option<Trigger>,
     /// Completed calls that a fully enforced policy would have rejected.
     pub unenforced: u64,
-    /// Both are unknown if an earlier release recorded it.
+    /// This field and `failing` are unknown if an earlier release recorded the incident.
     pub shadow: Option<ShadowCost>,
     pub failing: Option<FailingPeriod>,
 }
@@ -64,7 +64,7 @@ pub struct Cost {
     /// Calls that failed, from the first failure to the end.
     pub failed: u64,
     pub rejected: u64,
-    /// Refused calls that would have failed, estimated, in millionths of a call.
+    /// An estimate of the rejected calls that would have failed, in millionths of a call.
     pub spared_ppm: u64,
 }
 
@@ -80,15 +80,15 @@ pub(super) struct Incidents {
     ending: Ending,
 }
 
-/// What it takes for further trouble to be another incident.
+/// How the last incident ended, which decides when further trouble counts as a new incident.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 enum Ending {
-    /// Some calls succeeded during the last one too, so it takes [`PROOF_CALLS`] successes.
+    /// Some calls succeeded during the incident too, so a new one requires [`PROOF_CALLS`] successes in between.
     #[default]
     Partial,
-    /// All its calls failed, so it takes one success.
+    /// All its calls failed, so one success in between is enough.
     Total,
-    /// Nothing: it is known to be over.
+    /// It is known to be over, so any further trouble is a new incident.
     Sealed,
 }
 
@@ -115,7 +115,7 @@ impl Incident {
         Some(self.at.age(now).saturating_sub(self.lasted?))
     }
 
-    /// What it consists of, unless a trip or an override describes it.
+    /// The incident's symptom, unless a trip or an override describes it.
     pub(super) fn symptom(&self) -> Option<Symptom> {
         Symptom::from_code(&self.trigger.as_ref()?.code)
     }
@@ -146,7 +146,7 @@ impl Symptom {
         Trigger { code: code.to_owned(), text: text.to_owned(), kind: kind.map(str::to_owned) }
     }
 
-    /// The codes are stored, and sent to peers.
+    /// The symptom's code and text. The codes are stored, and sent to peers.
     fn words(self) -> (&'static str, &'static str) {
         match self {
             Self::Overloaded => ("overloaded", "overload"),
@@ -197,7 +197,8 @@ impl Incidents {
         self.push(incident);
     }
 
-    /// Adds an incident. If there are too many, a brief one without a trip or a retired one makes room, or else the oldest.
+    /// Adds an incident. If the list is full, this drops a brief incident without a trip or a retired one, or else the
+    /// oldest.
     pub(super) fn push(&mut self, incident: Incident) {
         if self.list.len() == INCIDENTS_KEPT {
             let is_minor = |old: &Incident| old.is_retired || old.symptom().is_some() && old.lasted < Some(MINOR_BELOW);

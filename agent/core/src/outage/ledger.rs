@@ -35,13 +35,13 @@ use crate::warnings::Warnings;
 use cost::share;
 use pauses::Pauses;
 
-/// The accounts of all services that have one.
+/// The incidents and outage totals of all services. Each service that has any has an account.
 #[derive(Clone, Debug, Default)]
 pub struct Ledger {
     accounts: BTreeMap<ServiceName, Box<Account>>,
     /// The services that are in an incident.
     ongoing: BTreeSet<ServiceName>,
-    /// Those, and the services that have not been seen healthy since their last trouble.
+    /// The services in `ongoing`, and those that have not been seen healthy since their last trouble.
     watched: BTreeSet<ServiceName>,
 }
 
@@ -57,7 +57,7 @@ struct Account {
     failed_before: u64,
     /// The latest rejections outside an incident: the time of the last, and their number.
     rejected_before: (MonoTime, u64),
-    /// Why calls were last refused, and when that ended.
+    /// Why calls were last rejected, and when that ended.
     cause: Option<RejectionSource>,
     ended: Option<MonoTime>,
     /// The failure rate at the trip, if known.
@@ -171,7 +171,7 @@ impl Ledger {
                 let tripped = Moment::before(MonoTime::START, incident.at.age(MonoTime::START).saturating_sub(to_trip));
                 let is_closed = services.view(service.as_str()).is_none_or(|view| view.state() == StateKind::Closed);
                 account.tripped = (incident.symptom().is_none() && !is_closed).then_some(tripped);
-                // An estimate until the next probe. If no call was refused yet, assume that all would fail.
+                // An estimate until the next probe. If no call was rejected yet, assume that all would fail.
                 let Cost { rejected, spared_ppm, .. } = incident.cost;
                 account.failed_ppm = spared_ppm.checked_div(rejected).unwrap_or(1_000_000).min(1_000_000);
                 account.incidents.affected_at = Some(Moment::before(MonoTime::START, away));
@@ -287,7 +287,7 @@ impl Ledger {
         }
     }
 
-    /// Tells the incident that has just ended how its failures ended.
+    /// Records the final run of failures on the incident that has just ended.
     fn note_last_failures(&mut self, host: HostState<'_>, view: &Service) {
         if let Some((account, (streak, count))) = self.accounts.get_mut(&view.name).zip(host.failures.last_streak(view))
         {
@@ -353,8 +353,8 @@ impl Ledger {
 }
 
 impl<'a> HostState<'a> {
-    /// Estimates the peers' successful calls in a trailing period. Those to an instance that has opened are only in the
-    /// reports on that instance.
+    /// Estimates the peers' successful calls in a trailing period. Calls to an instance whose breaker has tripped are
+    /// only in the reports on that instance.
     fn successes_of_peers(self, now: MonoTime, view: &Service, period: Duration) -> u64 {
         let below = self.services.find(view.name.as_str()).into_iter().flat_map(|slot| self.services.below(slot));
         let of = |name| self.peers.callers(now, name).map(|caller| caller.succeeded_within(period)).sum();
@@ -375,8 +375,9 @@ impl<'a> HostState<'a> {
 }
 
 impl Finding {
-    /// Whether it is a better name for an incident: it is more serious, and has made up most of it. Only a lasting
-    /// overload replaces the reason of a trip. Calls that seemed to hang, but were all answered, were slow.
+    /// Whether this finding describes an incident better than its trigger does: it is more serious, and has lasted for
+    /// most of the incident. Only a lasting overload replaces the reason of a trip. Calls that seemed to hang, but were
+    /// all answered, were slow.
     fn describes(self, now: MonoTime, incident: &Incident) -> bool {
         let lasted = now.since(self.since);
         let is_overload = self.symptom == Symptom::Overloaded && lasted >= LASTING_OVERLOAD;

@@ -1,4 +1,4 @@
-//! Tells a ramp that restores traffic from one that is held at what the service can take.
+//! Distinguishes a ramp that restores traffic from one that is *held* at the share that the service can take.
 
 use std::time::Duration;
 
@@ -43,10 +43,11 @@ impl RampProgress {
 
 const NEARLY_ALL: Rate = Rate::percent(99);
 
-/// An unhindered ramp gains a quarter several times a second.
+/// A ramp that was cut and has not gained for this long is held. An unhindered one grows by a quarter several times a
+/// second.
 const HELD_AFTER: Duration = Duration::from_secs(2);
 
-/// A held ramp tries the full share now and then, for less than this.
+/// A hold ends after this long at the full share. A held ramp tries the full share now and then, but more briefly.
 const RELEASE_AFTER: Duration = Duration::from_secs(4);
 
 #[cfg(test)]

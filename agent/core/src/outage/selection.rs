@@ -32,5 +32,5 @@ pub fn by_relevance<T>(incidents: Vec<T>, relevance: impl Fn(&T) -> Relevance) -
     incidents.into_iter().map(|(.., incident)| incident).collect()
 }
 
-/// This many ongoing incidents of instances, and as many ended ones, rank with those of services.
+/// For each hour, this many ongoing incidents of instances, and as many ended ones, rank with those of services.
 const INSTANCES_PER_HOUR: usize = 5;

@@ -7,7 +7,7 @@ pub struct CallCount {
     pub failed: u64,
 }
 
-/// The same, with weights.
+/// A [`CallCount`] whose calls can have fractional weights.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Sample {
     pub(super) calls: f64,
@@ -77,7 +77,7 @@ impl Sample {
     }
 
     /// Whether these calls fit the usual ones much better than the rate `rate` of an episode with `failed` failures.
-    /// Each of those was an opportunity for a lucky run.
+    /// More failures require more evidence, because each was an opportunity for a lucky run of successes.
     pub(super) fn refutes(self, rate: f64, failed: f64, usual: Self) -> bool {
         // A dead service may come back only in part.
         let rate = rate.min(0.6).max(usual.healthy_below() + HYSTERESIS);
@@ -106,14 +106,14 @@ const CLEAN_CALLS_MIN: f64 = 25.0;
 
 const FAILURES_MIN: f64 = 3.0;
 
-/// Just enough if a service's first three calls fail.
+/// The least evidence that confirms an episode. It is just reached if a service's first three calls fail.
 const EVIDENCE_MIN: f64 = 5.3;
 
-/// A low rate may be the usual one, after a lucky start.
+/// The evidence needed at a low failure rate, which may be the usual one after a lucky start.
 const EVIDENCE_OF_LOW_RATE: f64 = 9.5;
 
-/// Just enough for three consecutive failures of a service that never fails.
+/// The most evidence needed. It is just reached by three consecutive failures of a service that never fails.
 const EVIDENCE_MAX: f64 = 13.0;
 
-/// Eight successes end an outage of ten failures.
+/// The base of the evidence that ends an episode. Eight successes end an outage of ten failures.
 const EVIDENCE_OF_END: f64 = 4.5;

@@ -10,17 +10,17 @@ use crate::services::ClusterTripView;
 pub struct OutageStats {
     /// How often it entered each state, in the order of [`STATES`].
     pub entered: [u64; STATES.len()],
-    /// Refused calls by whose evidence they were refused on, in the order of [`CAUSES`].
+    /// Rejected calls by the source of the evidence against the service, in the order of [`CAUSES`].
     pub rejected: [u64; CAUSES.len()],
     /// How often it came back from Open to Closed by itself.
     pub recovered: u64,
     /// The total duration of those recoveries.
     pub recovering: Duration,
-    /// Refused calls that would have failed, in millionths of a call.
+    /// Rejected calls that would have failed, in millionths of a call.
     pub prevented_ppm: u64,
     /// The rejected calls for which that estimate has a basis. Nothing is known about the others.
     pub estimated: u64,
-    /// How often its calls began to be refused.
+    /// How often its calls began to be rejected.
     pub trips: u64,
     /// How often each kind of fallback was tried, and had an answer.
     pub fallbacks: [[u64; 2]; FALLBACKS.len()],
@@ -36,7 +36,7 @@ pub struct OutageStats {
     pub prevented_us: u64,
 }
 
-/// The evidence on which a call is refused, in the order of [`CAUSES`].
+/// The evidence on which a call is rejected, in the order of [`CAUSES`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RejectionSource {
     Own,
@@ -47,7 +47,7 @@ pub enum RejectionSource {
 }
 
 impl RejectionSource {
-    /// The cause, given the refusing service's state and its opening, if any.
+    /// The source, given the state of the rejecting breaker and its cluster trip, if any.
     pub fn of(state: StateKind, cluster_trip: Option<&ClusterTripView>) -> Self {
         match cluster_trip {
             _ if state == StateKind::ForcedOpen => Self::Operator,
@@ -72,5 +72,5 @@ pub const STATES: [StateKind; 7] = [
 /// The kinds of fallback, in the order in which they are counted.
 pub const FALLBACKS: [&str; 5] = ["cached", "default", "degraded", "alternative", "off"];
 
-/// On whose evidence calls are refused, in the order in which they are counted.
+/// The labels of the sources of rejections, in the order in which they are counted.
 pub const CAUSES: [&str; 4] = ["own", "cluster", "hearsay", "operator"];

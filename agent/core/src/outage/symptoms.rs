@@ -258,7 +258,7 @@ const SAMPLE_EVERY: Duration = Duration::from_millis(750);
 /// How many times the baseline counts as slow.
 const FACTOR: u32 = 5;
 
-/// Nobody is woken for less.
+/// A lower mean latency is never slow, because it is not worth an alert.
 const SLOW_MIN: Duration = Duration::from_millis(200);
 
 /// One or two long calls may be streams or long polls, and as many rejections may be chance.
@@ -272,7 +272,7 @@ const UNKNOWN_STALLED_FOR: Duration = Duration::from_secs(30);
 /// A shorter pause in a symptom, or between successes, may be chance.
 const PAUSE_MAX: Duration = Duration::from_secs(3);
 
-/// As for warnings.
+/// When a slowdown ends without further slow calls, and when it becomes the baseline. Warnings use the same times.
 const SILENCE: Duration = Duration::from_secs(60);
 const NEW_BASELINE: Duration = Duration::from_secs(3_600);
 

@@ -25,7 +25,8 @@ pub struct Kind {
     cause: Cause,
     /// The hash of its normalized name.
     name: u64,
-    /// The same for the classes of the reported exception. A thin pointer, because every refusal has room for a kind.
+    /// The name hashes of the reported exception's classes. This is a thin pointer, because every `Refusal` has room
+    /// for a kind.
     classes: Option<Arc<Vec<u64>>>,
 }
 
@@ -45,7 +46,7 @@ enum Meaning {
     Connection,
     /// The connection was refused.
     Refused,
-    /// A connection broke off, in the way this word says.
+    /// A connection was lost, in the way that the text names.
     BrokeOff(&'static str),
     /// Belongs to both the connection and the timeout family.
     ConnectTimeout,
@@ -248,7 +249,7 @@ fn named(plain: &str) -> Option<Meaning> {
         "brokenpipe" | "epipe" => Meaning::BrokeOff("pipe"),
         "connectionclosed" | "serverdisconnected" | "remotedisconnected" => Meaning::BrokeOff("closed"),
         "connecttimeout" | "connectiontimeout" | "connecttimedout" | "connectiontimedout" => Meaning::ConnectTimeout,
-        // What `breakerctl run` reports of curl, and of `timeout` before any command.
+        // The exit codes that `breakerctl run` reports for curl, and for any command under `timeout`.
         "exit7" => Meaning::Connection,
         "exit28" | "exit124" => Meaning::Timeout,
         "timeout" | "timedout" | "etimedout" | "timeoutexpired" => Meaning::Timeout,

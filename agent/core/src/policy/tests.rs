@@ -7,7 +7,7 @@ use proptest::prelude::*;
 use super::{AfterMaxWait, Jitter, Policy, Rate, Verdict, WindowShape};
 use crate::outcome::{Call, Kind, Outcome};
 
-// Ruling 0, figure by figure.
+// Checks each default value.
 #[test]
 fn the_defaults_are_those_that_are_promised() {
     let policy = Policy::default();

@@ -1,8 +1,8 @@
 //! Decides on one call of a proxy that asks before it forwards.
 //!
 //! For a healthy service the decision is a lookup. During probing, a ramp or a limit each call needs a permit, or every
-//! host would send all its traffic. A proxy that logs no outcomes is refused during probing, because an unreported
-//! probe counts as failed.
+//! host would send all its traffic. The calls of a proxy that logs no outcomes are rejected during probing, because an
+//! unreported probe counts as failed.
 
 use super::values::{Guidance, ProxyId, ProxyVerdict, WaitingCalls};
 use super::{ProxyHandler, ShareApplied};
@@ -24,7 +24,7 @@ impl ProxyHandler<'_> {
             StateKind::Closed | StateKind::Disabled | StateKind::MetricsOnly if rejection.is_none() && !is_limited => {
                 return allowed;
             }
-            // The call would be a probe, unless the policy does not enforce its refusal.
+            // The call would be a probe, so it is rejected, unless the policy is not fully enforced.
             StateKind::Open | StateKind::HalfOpen if !is_logged && rejection.is_none() => {
                 return if enforced == Rate::ALL { ProxyVerdict::Rejected { retry_after: None } } else { allowed };
             }

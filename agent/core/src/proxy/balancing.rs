@@ -58,7 +58,7 @@ impl ProxyHandler<'_> {
         let is_adaptive = policies.resolve_policy(name).policy.recovery == Recovery::Adaptive;
         let is_spread = siblings.spreads_to_dead();
         let Some(instance) = instance else {
-            // A trip came from the queue, which the spread keeps from returning.
+            // A trip was caused by the queue, and the spread keeps that from returning.
             return Guidance { is_limited: guidance.is_limited || is_spread && is_adaptive, ..guidance };
         };
         let spread = Rate::of((siblings.needed_weight(instance) * 100.0) as u64, 100).filter(|_| is_adaptive);
@@ -136,7 +136,8 @@ fn needs_ejection(state: StateKind, policy: &Policy) -> bool {
     state == StateKind::Closed || state == StateKind::HalfOpen && policy.recovery == Recovery::Adaptive
 }
 
-/// The best instance in service gets the full weight. Otherwise an open one, which keeps 1 %, could equal it.
+/// Scales a weight so that the best instance in service gets the full one. Otherwise an open instance, which keeps 1 %,
+/// could equal it.
 fn relative(weight: f64, spread: f64, others: impl Iterator<Item = Check>) -> Option<Rate> {
     let best = others.filter(|other| !other.is_open).map(|other| other.weight).fold(weight, f64::max);
     Rate::of((((weight / best).max(spread) * 100.0).ceil() as u64).max(1), 100)
@@ -168,7 +169,8 @@ const RETURN_WEIGHT: f64 = 0.25;
 const EJECTION_MAX: Duration = Duration::from_secs(30);
 const TRIAL: Duration = Duration::from_secs(1);
 
-/// Equal weights drain a queue so slowly that its calls would keep timing out. This still lets enough calls show its end.
+/// The highest weight of an instance whose queue overflows. With equal weights the queue would drain so slowly that its
+/// calls would keep timing out. This weight still sends enough calls to show when it has drained.
 const DRAINING_WEIGHT: Rate = Rate::percent(30);
 
 const CHECK_JITTER: Duration = Duration::from_secs(3);

@@ -1,11 +1,11 @@
 //! Whether a proxy does what the agent says.
 //!
-//! A proxy obeys only once that has been observed: nginx has logged a refusal, HAProxy's statistics show the agent's
-//! replies, or a proxy that logs its calls was refused one and then made none to that service.
+//! A proxy counts as obeying only once that has been observed: nginx has logged a rejection, HAProxy's statistics show
+//! the agent's replies, or a proxy that logs its calls had one rejected and then made none to that service.
 //!
 //! HAProxy and Envoy poll every second or two, so they are out of touch when they stop. nginx is out of touch when it
 //! calls without asking or reading the gates. A proxy whose questions get no decision is out of touch too. A proxy that
-//! keeps calling a long-refused service disobeys.
+//! keeps calling a service whose calls have long been rejected disobeys.
 
 use std::time::Duration;
 
@@ -29,7 +29,7 @@ pub(super) struct Compliance {
     turned_away: Option<MonoTime>,
     /// Whether it was seen to obey since it last disobeyed.
     has_obeyed: bool,
-    /// A refusal that no call to its service has followed so far.
+    /// A rejection that no call to its service has followed so far.
     rejected: Option<(ServiceName, MonoTime)>,
 }
 
@@ -51,7 +51,7 @@ impl Compliance {
         self.rejected.get_or_insert_with(|| (service.clone(), now));
     }
 
-    /// Records a call. `is_refused` means that the service had been refused for at least [`KNOWN_AFTER`].
+    /// Records a call. `is_rejected` means that calls to the service had been rejected for at least [`KNOWN_AFTER`].
     pub(super) fn called(&mut self, now: MonoTime, service: &ServiceName, began: MonoTime, is_refused: bool) {
         self.has_obeyed |= self.is_rejection_confirmed(now);
         self.called = Some(now);
@@ -90,7 +90,7 @@ const IN_TOUCH_FOR: Duration = Duration::from_secs(10);
 /// A proxy that is not seen for this long is assumed to be removed.
 const REMEMBERED_FOR: Duration = Duration::from_secs(3_600);
 
-/// A call that was forwarded in spite of a refusal is in the log by then.
+/// A call that was forwarded in spite of a rejection is in the log by then.
 const LOGGED_WITHIN: Duration = Duration::from_secs(3);
 
 /// This long after a trip, every proxy has polled again and earlier calls have ended.

@@ -46,13 +46,13 @@ impl ProxyHandler<'_> {
         };
         let mut gates: Gates = state.restricted.iter().map(|service| (service.clone(), share(service))).collect();
         if proxy.kind == ProxyKind::Envoy {
-            // Its health checks make this host track the services that matter to it.
+            // Envoy's health checks make this host track the services that matter to Envoy.
             gates.retain(|service, _| breakers.services().view(service.as_str()).is_some());
         }
         gates
     }
 
-    /// Records the calls that nginx has refused. They are the demand that earns probes and sizes the ramp.
+    /// Records the calls that nginx has rejected. They are the demand that earns probes and sizes the ramp.
     pub fn take_gated(&mut self, now: MonoTime, proxy: ProxyId, refused: &BTreeMap<ServiceName, u32>) {
         let users = &mut self.proxies.gates.users;
         if users.len() < USERS_MAX || users.contains_key(&proxy) {
@@ -65,7 +65,7 @@ impl ProxyHandler<'_> {
         }
     }
 
-    /// Records the errors that HAProxy has answered by itself as refusals, for the services that are restricted.
+    /// Records the errors that HAProxy has answered by itself as rejections, for the services that are restricted.
     pub fn take_backend_errors(&mut self, now: MonoTime, proxy: ProxyId, errors: &BTreeMap<ServiceName, u32>) {
         for (service, calls) in errors {
             if self
@@ -80,7 +80,7 @@ impl ProxyHandler<'_> {
     }
 }
 
-/// Returns the services that may refuse calls, without instances. One that only peers report on is included, so that
+/// Returns the services that may reject calls, without instances. One that only peers report on is included, so that
 /// its first call makes this host track it.
 fn restricted(breakers: &dyn Breakers) -> BTreeSet<ServiceName> {
     let (services, peers) = (breakers.services(), breakers.registry().peers());

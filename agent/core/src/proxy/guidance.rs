@@ -34,7 +34,7 @@ impl ProxyHandler<'_> {
         let is_known = self.breakers.services().view(service).is_some()
             || self.breakers.registry().peers().report_on(name)
             || self.breakers.is_configured(name);
-        // The question counts as demand, so that a refused service gets probed.
+        // The question counts as demand, so that a service that rejects calls gets probed.
         if !is_known || !self.breakers.record_demand(now, proxy, service, 0) {
             return None;
         }

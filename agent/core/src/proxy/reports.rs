@@ -103,7 +103,8 @@ impl ProxyHandler<'_> {
         true
     }
 
-    /// A proxy's permit is for the service alone. Without this, a dead instance would seem healthy throughout a ramp.
+    /// Records an attempt's outcome for its instance. A proxy's permit is for the service alone, so without this a dead
+    /// instance would seem healthy throughout a ramp.
     pub(super) fn note_instance_outcome(&mut self, now: MonoTime, attempt: &ObservedCalls) {
         if let Some(instance) = &attempt.target.instance {
             self.breakers.record_instance_outcome(now, instance.as_str(), &attempt.call);
@@ -187,7 +188,8 @@ impl ProxyHandler<'_> {
         }
     }
 
-    /// Whether a call that started now would hold a permit. Then one without began before the trip, and must not count.
+    /// Whether a call that started now would hold a permit. If so, a call without one began before the trip, and must
+    /// not count.
     fn lacked_permit(&self, now: MonoTime, proxy: ProxyId, service: &ServiceName) -> bool {
         proxy.kind != ProxyKind::HaProxy
             && match state_of(self.breakers, now, service.as_str()) {
@@ -197,8 +199,8 @@ impl ProxyHandler<'_> {
             }
     }
 
-    /// HAProxy's statistics cover all its backends. If it asks the agent, only those count that it asks for, or that
-    /// the configuration lists.
+    /// Whether a proxy's calls to a service count. HAProxy's statistics cover all its backends. If it uses the agent
+    /// check, only the backends count that it asks about, or that the configuration lists.
     pub(super) fn is_guarded(&self, now: MonoTime, proxy: ProxyId, top: &ServiceName) -> bool {
         proxy.kind != ProxyKind::HaProxy
             || !self.proxies.has_agent_check
@@ -231,7 +233,8 @@ fn state_of(breakers: &dyn Breakers, now: MonoTime, service: &str) -> Option<Sta
     levels(service).find_map(|name| breakers.services().outlook_of(now, name)).map(|outlook| outlook.state)
 }
 
-/// Whether all calls to a service had been refused long enough for every proxy to know when a call `began`.
+/// Whether, when a call `began`, all calls to the service had been rejected for long enough that every proxy must have
+/// known.
 fn was_long_rejected(
     breakers: &dyn Breakers,
     now: MonoTime,
@@ -256,12 +259,12 @@ fn are_all_instances_out(breakers: &dyn Breakers, now: MonoTime, caller: Caller,
     called.peek().is_some() && called.all(|view| is_out(view) && !is_unaffected(now, caller, view))
 }
 
-/// Whether the service allows at most probes. In a cluster opening, it is half-open almost from the start.
+/// Whether the service allows at most probes. In a cluster trip, it is half-open almost from the start.
 fn is_out(view: &Service) -> bool {
     matches!(view.state(), StateKind::Open | StateKind::HalfOpen | StateKind::ForcedOpen)
 }
 
-/// Whether the service refuses every call.
+/// Whether the service rejects every call.
 fn rejects_all(now: MonoTime, view: &Service) -> bool {
     match view.state() {
         StateKind::Open => view.breaker.state().open_until().is_some_and(|until| until > now),

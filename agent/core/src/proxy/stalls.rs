@@ -118,7 +118,7 @@ const CALLS_MIN: u32 = 10;
 /// Calls that begin within this time are one burst, such as clients that reconnect.
 const BURST_TIME: Duration = Duration::from_millis(400);
 
-/// Two of HAProxy's checks.
+/// The time in which the share for a trial doubles: two of HAProxy's checks.
 const DOUBLING_SECONDS: u64 = 4;
 
 const FORGOTTEN_AFTER: Duration = Duration::from_secs(10);

@@ -85,7 +85,7 @@ const FREQUENT: f32 = 0.05;
 /// The weight that earlier calls keep in that share with each new call.
 const KEPT: f32 = 0.9;
 
-/// The period of Envoy's log, and the batching on both sides.
+/// How long failures are deferred: the period of Envoy's log, plus the batching on both sides.
 const DEFERRED_FOR: Duration = Duration::from_millis(1_500);
 
 /// Further failures are counted at once.

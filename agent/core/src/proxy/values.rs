@@ -47,21 +47,21 @@ pub struct Guidance {
     pub state: StateKind,
     /// The state of the service's own breaker.
     pub own_state: StateKind,
-    /// The share of the calls that may go. In HalfOpen a few are enough, whatever this says.
+    /// The share of the calls that may be sent. In HalfOpen a few are enough, whatever this says.
     pub share: Rate,
-    /// An instance's weight beside its siblings, which refuses no call. Zero ejects it.
+    /// An instance's weight relative to its siblings, which rejects no call. Zero ejects it.
     pub weight: Rate,
     /// The weight that an instance keeps even while its breaker is open, because its siblings cannot carry its calls.
     pub spread: Rate,
-    /// The part of the refusals that is enforced: the other calls go, whatever the state.
+    /// The share of the rejections that is enforced. The other calls are sent, whatever the state.
     pub enforced: Rate,
     /// Whether overdue calls or an overload limit this proxy's calls, so that they need not return in small steps.
     pub is_limited: bool,
-    /// Why the next call would be refused, if it would be.
+    /// Why the next call would be rejected, if it would be.
     pub rejection: Option<ProxyRejection>,
 }
 
-/// Why calls are refused.
+/// Why calls are rejected.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ProxyRejection {
     pub reason: String,

@@ -93,7 +93,8 @@ impl ProxyHandler<'_> {
             Some(_) if has_streams => (handshake.max(UNMARKED_HANDSHAKE).min(lease / 2), true),
             // The limit must see a call that hangs.
             Some(_) if state == StateKind::Closed => (lease - lease / 16, false),
-            // Silence is no failure: the line may be lost, and nginx logs a call that hangs when its timeout expires.
+            // A missing log line is no failure: it may be lost, and nginx logs a call that hangs when its timeout
+            // expires.
             Some(_) => (patience.max(SILENCE).min(lease - lease / 16), false),
             None => return,
         };
@@ -161,7 +162,8 @@ impl ProxyHandler<'_> {
         self.take_batch(now, proxy, &top(service.clone()), attempts);
     }
 
-    /// Returns no permit if the call passed the gate just before it closed. It must not be counted as rejected.
+    /// Acquires a permit for a call that has started. There is none if the call passed the gate just before it closed,
+    /// and such a call must not be counted as rejected.
     fn permit_for_started(&mut self, now: MonoTime, proxy: ProxyId, service: &ServiceName) -> Option<u64> {
         let verdict = self.breakers.query(now, proxy.caller(), service.as_str())?;
         if verdict.is_err_and(|rejected| !matches!(rejected.refusal.reason, Reason::Ramping { .. })) {

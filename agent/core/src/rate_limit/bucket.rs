@@ -29,7 +29,7 @@ impl Bucket {
         self.shortfall(now, 0)
     }
 
-    /// What it lacks for a balance of `needed` nanoseconds.
+    /// How far the balance is below `needed` nanoseconds.
     pub(super) fn shortfall(&self, now: MonoTime, needed: i64) -> Duration {
         Duration::from_nanos(u64::try_from(needed - self.balance(now)).unwrap_or(0))
     }

@@ -57,7 +57,8 @@ fn ppm(part: Duration, whole: Duration) -> u64 {
 
 const WHOLE: u64 = Rate::ALL.ppm() as u64;
 
-/// A debt raises the estimate at once, so these need not be shorter.
+/// The times over which the rate is averaged and a debt is repaid. A debt raises the estimate at once, so they need not
+/// be shorter.
 const SMOOTHED_OVER: Duration = Duration::from_secs(1);
 const REPAID_IN: Duration = Duration::from_secs(1);
 
@@ -67,7 +68,7 @@ const PEAK_FADES_IN: Duration = Duration::from_secs(2);
 /// The first call of a library's queue asks at least this often.
 const ASKS_EVERY: Duration = Duration::from_millis(125);
 
-/// From here, a backlog asks for the whole limit within four reviews.
+/// The first estimate for waiting calls. Doubling from here, it reaches the whole limit within four reviews.
 const BACKLOG_MIN: u64 = WHOLE / 8;
 
 /// A lower estimate counts as none, so that the reports of an idle host stop changing.

@@ -47,7 +47,7 @@ pub(super) struct Limiter {
     active_since: MonoTime,
     had_room_at: MonoTime,
     reviewed_at: MonoTime,
-    /// The next report, the latest one, and how many more go to all peers.
+    /// The next report, the latest one that was sent, and how many more go to all peers.
     report: ShareReport,
     sent: (ShareReport, MonoTime),
     announcements: u8,
@@ -101,13 +101,14 @@ impl Limiter {
             if self.is_crowded_out { Duration::ZERO } else { self.cluster[bucket].shortfall(now, needed) }
         };
         let delay = if class == WaitClass::Immediate {
-            // Hosts that are short keep one burst in use, so the others may take a second.
+            // Hosts that need more than they get keep one burst in use, so the others may take a second burst.
             let bursts = if self.is_short { 1 } else { 2 };
             own(class, gap - burst).max(cluster(0, gap - bursts * burst))
         } else {
             let awaits_peers = class == WaitClass::Job && self.limit.scope == Scope::Cluster;
             let discovery = if awaits_peers { membership.discovers_until.since(now) } else { Duration::ZERO };
-            // A debt beyond the burst is from calls without a permit, which these calls may have enclosed.
+            // A debt beyond the burst comes from calls without a permit. Those may have been made inside waiting calls,
+            // so these help to repay it.
             let repayment = own(WaitClass::Immediate, -burst);
             own(class, 0).max(cluster(1, nanos(self.turn))).max(discovery).max(repayment)
         };
@@ -237,7 +238,8 @@ impl Limiter {
         self.limit.gap().saturating_mul(self.limit.burst())
     }
 
-    /// A host repays its own debt, so the others are held back by at most the two bursts.
+    /// Charges one of the cluster's buckets. A host repays its own debt, so the others are held back by at most two
+    /// bursts.
     fn charge_cluster(&mut self, now: MonoTime, bucket: usize, cost: i64) {
         let debt_max = 2 * self.burst();
         self.cluster[bucket].charge(now, cost, debt_max);
@@ -280,8 +282,8 @@ impl Limiter {
         if self.is_crowded_out { announced } else { announced.min(room.max(self.share)) }
     }
 
-    /// A share has room for random arrivals, which often stays unused. Returns each backlog's part of those tokens, and
-    /// keeps this host's.
+    /// Divides this host's unused tokens among the hosts with a backlog. A share has room for random arrivals, which
+    /// often stays unused. Returns the part of each such peer, and credits this host's own.
     fn divide_spare(&mut self, now: MonoTime, interval: Duration) -> Duration {
         // The turn of a waiting call comes only once the cluster leaves its tokens unused.
         let spare = |class: &mut Class| Some(class.bucket.take_overflow(now)).filter(|_| !class.demand.is_waiting(now));
@@ -306,7 +308,8 @@ impl Limiter {
             let Some(class) = &mut self.classes[index] else { continue };
             let share = parts[index].min(left);
             left = total([left.rest(), share]).rest();
-            // A waiting call loses no token while it sleeps, or leaves its turn to another host.
+            // The bucket of waiting calls saves tokens, so that a call loses none while it sleeps or leaves its turn to
+            // another host.
             let capacity = if index == 0 { Duration::ZERO } else { self.limit.gap() + part_of(SAVED, share) };
             class.bucket.resize(now, share, capacity);
         }
@@ -345,7 +348,8 @@ fn silent_after(interval: Duration) -> Duration {
     3 * interval.max(REPORT_EVERY)
 }
 
-/// A call that leaves its turn to another host loses no token.
+/// The capacities of the cluster's two buckets. That of waiting calls is large enough that a call which leaves its turn
+/// to another host loses no token.
 fn cluster_capacities(limit: RateLimit) -> [Duration; 2] {
     [Duration::ZERO, SAVED + turns(limit)]
 }

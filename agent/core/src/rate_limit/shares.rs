@@ -13,7 +13,7 @@ use crate::name::HostId;
 use crate::policy::Rate;
 use crate::time::MonoTime;
 
-/// What the member list says about hosts that may be calling unheard.
+/// What the member list says about hosts that may be making calls although their reports do not arrive.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Membership {
     pub(super) has_peers: bool,

@@ -19,7 +19,7 @@ use crate::services::{Context, Rejected, Unserved};
 use crate::time::MonoTime;
 
 impl Registry {
-    /// May this call go ahead?
+    /// Decides whether a call may go ahead, and issues its permit if so.
     pub fn acquire(&mut self, context: &mut Context<'_>, ask: Ask<'_>) -> Result<Answer, Unserved> {
         self.acquire_inside(context, ask, None)
     }
@@ -35,7 +35,7 @@ impl Registry {
         self.reclaim(context.now, HAND_STEPS);
         let (slot, has_room) = match self.resolve(context, ask.service)? {
             Some(slot) => (Some(slot), self.permits.has_room(self.permits_max)),
-            // A service that is not tracked is still refused if an ancestor is.
+            // Calls to a service that is not tracked are still rejected if an ancestor rejects them.
             None => (self.services.nearest(ask.service, context.policies)?, false),
         };
         let answer = slot.map_or(Answer::Untracked, |slot| self.admit(context, slot, ask, held, has_room));
@@ -130,7 +130,7 @@ impl Registry {
         }
     }
 
-    /// Counts calls towards an early probe. Those of an exempt user wait for none.
+    /// Counts calls towards an early probe. The calls of an exempt user need no probe, and do not count.
     fn earn_probe(&mut self, context: &mut Context<'_>, slot: SlotId, calls: u32) {
         let service = self.services.at_mut(slot);
         if !service.exempts(context.caller) && service.breaker.earn_probe(context.now, calls) {

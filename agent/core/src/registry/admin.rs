@@ -1,8 +1,8 @@
 //! External changes to breakers: operators' actions, reloads, restored snapshots, and transitions requested by a
 //! replay.
 //!
-//! An override takes precedence while it lasts. Afterwards the service rejoins its opening, if that continues. Closing
-//! by hand leaves all openings known at that time.
+//! An override takes precedence while it lasts. Afterwards the service rejoins its cluster trip, if that continues. A
+//! breaker that an operator closes leaves all cluster trips known at that time.
 //!
 //! Resetting a closed breaker empties its window without a transition, so outstanding permits stay valid.
 
@@ -54,7 +54,8 @@ impl Registry {
         }
     }
 
-    /// Opens a service's breaker, for the given time or as long as the backoff says; counts for the backoff.
+    /// Opens a service's breaker, for the given time or as long as the backoff says. The trip counts towards the
+    /// backoff.
     pub fn open(
         &mut self,
         context: &mut Context<'_>,
@@ -84,7 +85,7 @@ impl Registry {
         Ok(ReportFate::Counted)
     }
 
-    /// Replaces the cluster settings. The guards stay as they are.
+    /// Replaces the cluster settings, except for the rule switches.
     pub fn set_cluster_settings(&mut self, settings: ClusterSettings) {
         self.cluster.settings = ClusterSettings { switches: self.cluster.settings.switches, ..settings };
     }
@@ -149,7 +150,7 @@ impl Registry {
             let service = self.services.at_mut(slot);
             service.breaker = theirs.breaker.clone();
             if theirs.cluster_trip().is_some() {
-                // Only the real registry takes part in that opening.
+                // Only the real registry takes part in that cluster trip.
                 service.breaker.forget_all(context.now);
             }
             (service.answer_times, service.latency) = (theirs.answer_times.clone(), theirs.latency.clone());

@@ -1,7 +1,7 @@
 //! Propagates a change of state to the ancestors, the report, the deadline and the watchers.
 //!
-//! All changes pass through here, local ones and those of openings. So a service that opens is always withdrawn from
-//! its ancestors, and its deadline is always current.
+//! All changes pass through here, local ones and those of cluster trips. So a service that opens is always withdrawn
+//! from its ancestors, and its deadline is always current.
 
 use super::Registry;
 use crate::admission::state;
@@ -59,7 +59,7 @@ impl Registry {
         }
     }
 
-    /// Lets a service take a step with the cluster, and carries out what follows.
+    /// Runs `step` on the service's [`Participant`] in the cluster, and applies the resulting side effects.
     #[inline(never)]
     pub(super) fn take_part<T>(
         &mut self,
@@ -85,7 +85,7 @@ impl Registry {
         result
     }
 
-    /// Publishes when the next probe may start, if that has changed. A client's report of refused calls also leads
+    /// Publishes when the next probe may start, if that has changed. A client's report of rejected calls also leads
     /// here, so a wait that ends for an unforeseen reason is corrected by the next call.
     #[inline]
     pub(super) fn publish_probe_wait(&mut self, context: &mut Context<'_>, slot: SlotId) {
@@ -111,7 +111,7 @@ impl Registry {
         self.effects.alerts.extend(self.cluster.alert(context.now, &self.services, slot, urgency));
     }
 
-    /// Does the first thing that is due: for one service, or else for the cluster.
+    /// Fires the first timer that is due: that of one service, or else that of the cluster.
     pub(super) fn expire(&mut self, context: &mut Context<'_>) {
         let Some((_, slot)) = self.services.deadline().filter(|(at, _)| *at <= context.now) else {
             for slot in self.cluster.take_due(context.now, &self.services) {

@@ -1,4 +1,4 @@
-//! Routes what gossip brings to the cluster, and the decisions of the cluster to the services.
+//! Routes gossip messages to the cluster, and the cluster's decisions to the services.
 
 use ::core::net::SocketAddr;
 
@@ -13,7 +13,7 @@ use crate::services::Context;
 use crate::services::SlotId;
 
 impl Registry {
-    /// A digest of a peer reached us. Idempotent, in any order.
+    /// Handles a peer's failure digest. This is idempotent, and digests may arrive in any order.
     pub fn receive(&mut self, context: &mut Context<'_>, peer_report: &PeerReport, way: Channel) {
         self.advance(context);
         let cluster = &mut self.cluster;
@@ -46,7 +46,7 @@ impl Registry {
         slots.into_iter().for_each(|slot| self.consider(context, slot));
     }
 
-    /// Withdraws a peer's report: the service is plainly healthy there, or the peer is gone.
+    /// Withdraws a peer's report: the service is clearly healthy there, or the peer is gone.
     pub fn withdrawn(&mut self, context: &mut Context<'_>, host: &HostId, name: &ServiceName) {
         self.advance(context);
         self.cluster.peers.withdrawn(context.now, host, name);

@@ -1,10 +1,10 @@
 //! How health checks affect breakers.
 //!
-//! - Failed pings open a service, unless real calls go well: calls of this host since the pings began to fail (`driver/checks` looks
-//!   at these), or calls of others.
-//! - While pings fail and nobody calls, the service stays Open, so that the first call is refused too. After that call it is
-//!   probed at the usual time, because a check can be wrong.
-//! - A good ping ends the waiting, so that the next real call probes. It closes only a breaker that is unused.
+//! - Failed pings open a service's breaker, unless real calls succeed: those of this host since the pings began to
+//!   fail (`driver/checks` looks at these), or those of other hosts.
+//! - While pings fail and nobody calls, the service stays Open, so that the first call is rejected too. After that
+//!   call it is probed at the usual time, because a check can be wrong.
+//! - A successful ping ends the wait, so that the next real call probes. It closes only a breaker that is unused.
 
 use super::Registry;
 use crate::breaker::state::State;

@@ -51,7 +51,8 @@ impl HeldSlots {
 }
 
 impl Registry {
-    /// Keeps a permit's slot taken after its report. Does nothing unless it is the holder's, and a limit applies.
+    /// Keeps a permit's slot taken after its report. Does nothing unless the permit belongs to `holder`, and a limit
+    /// applies.
     pub fn hold_slot(&mut self, holder: Holder, id: PermitId) {
         let Some(permit) = self.permits.peek(id).filter(|of| of.holder == holder && of.is_in_flight) else { return };
         let has_limit = |slot: &SlotId| self.services.at(*slot).breaker.policy().max_concurrent.is_some();

@@ -8,7 +8,7 @@ use crate::services::inheritance::Inheritance;
 use crate::services::{Context, SlotId};
 
 impl Registry {
-    /// Replaces the recursive overrides. Returns the services on which that has acted.
+    /// Replaces the recursive overrides. Returns the services to which that has applied an action.
     pub fn set_inheritance(&mut self, context: &mut Context<'_>, inheritance: Inheritance) -> Vec<ServiceName> {
         self.advance(context);
         let previous = std::mem::replace(&mut self.inheritance, inheritance);

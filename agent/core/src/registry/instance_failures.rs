@@ -1,7 +1,8 @@
 //! Keeps the failures and hangs of a few instances from tripping or limiting their service.
 //!
-//! A chosen call is guarded under its service's name, and its instance is reported just before its outcome. If callers
-//! have another instance to turn to, that outcome counts in the totals and views, and not towards a trip.
+//! A call for which a balancer has chosen the instance is guarded under its service's name, and its instance is
+//! reported just before its outcome. If callers have another instance to turn to, that outcome counts in the totals and
+//! views, and not towards a trip.
 
 use std::time::Duration;
 

@@ -28,7 +28,7 @@ struct CompletedCalls<'a> {
     result: CallResult<'a>,
 }
 
-/// What is known about their outcome.
+/// What is known about the outcome of completed calls.
 #[derive(Clone, Copy, Debug)]
 enum CallResult<'a> {
     Reported(&'a Call),
@@ -131,7 +131,7 @@ impl Registry {
         Ok(Reported { counted: Some(counted), is_unenforced })
     }
 
-    /// Records calls that the page allowed in an earlier state. They count in the totals, and no breaker learns of them.
+    /// Records calls that the page allowed in an earlier state. They count in the totals, but in no breaker's window.
     pub fn report_late(&mut self, context: &mut Context<'_>, name: &str, call: &Call, calls: u32) -> Reported {
         self.advance(context);
         let now = context.now;
@@ -162,7 +162,7 @@ impl Registry {
         }
     }
 
-    /// Takes back a permit that its caller has not got. Returns its service.
+    /// Takes back a permit that was never delivered to its caller. Returns its service.
     pub fn withdraw(&mut self, context: &mut Context<'_>, permit: PermitId) -> Option<SlotId> {
         let slot = self.permits.peek(permit)?.service;
         self.report(context, permit, &Call::of(Outcome::Cancelled)).ok()?;
@@ -187,7 +187,8 @@ impl Registry {
         }
     }
 
-    /// The lease of a probe is over. A caller that is still connected keeps its permit, and another probe may go.
+    /// Handles the expiry of a probe's lease. A caller that is still connected keeps its permit, and another probe may
+    /// start.
     pub(super) fn end_lease(&mut self, context: &mut Context<'_>, id: PermitId) {
         let Some(mut permit) = self.permits.peek(id).copied() else { return };
         for slot in self.services.path(permit.service).slots() {
@@ -433,7 +434,7 @@ impl Registry {
         }
     }
 
-    /// Records the outcome of an exempt user's call while other users are refused.
+    /// Records the outcome of an exempt user's call while the calls of other users are rejected.
     #[cold]
     fn settle_exempt(&mut self, context: &mut Context<'_>, slot: SlotId, judged: Classified) -> Settled {
         let sample = match judged {

@@ -53,7 +53,8 @@ struct Limit {
 }
 
 impl LinkBaseline {
-    /// Calls are learned after a delay, unless `is_early` says that the baseline has been too young to include them.
+    /// Adds calls to the baseline. They enter it after a delay, unless `is_early` says that the baseline has been too
+    /// young to include them.
     pub(super) fn learn(&mut self, now: MonoTime, calls: &Observation<'_>, is_early: bool) {
         // The first calls are learned at once, to get a baseline quickly. Not every client reports durations.
         let known = if self.fresh.durations.total() > 0 { self.timed() } else { self.calls() };

@@ -59,7 +59,7 @@ impl Warnings {
 /// A caller finds a service slow when this many of its last sixteen calls were unusual.
 const SLOW: u32 = 6;
 
-/// The same threshold for "slower than usual".
+/// A caller finds a service slower than usual when this many of those calls were unusual.
 const SLOWER: u32 = 2;
 
 /// The score at which a dependency may be blamed. It is below `WARN_AT`, because its own warning comes after its

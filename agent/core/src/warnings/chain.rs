@@ -24,7 +24,7 @@ use crate::time::MonoTime;
 /// The present and recent waits that this host and its peers have seen.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Chains {
-    /// By caller: those that last before those that have ended, and then the oldest first.
+    /// Each caller's waits: ongoing ones before those that have ended, and then the oldest first.
     waits: BTreeMap<Box<str>, Vec<Wait>>,
     /// The services whose trouble a peer finds to be their own.
     roots: BTreeSet<Box<str>>,
@@ -43,7 +43,8 @@ struct Wait {
     seen_at: MonoTime,
     /// Whether this host's calls show it.
     is_local: bool,
-    /// Whether it has made way for a later one because it explained nothing, or the caller has recovered from it.
+    /// Whether it no longer counts: it explained nothing and there is a later wait, or the caller has recovered from
+    /// it.
     is_superseded: bool,
 }
 
@@ -121,7 +122,7 @@ impl Warnings {
             room = room.saturating_sub(bytes);
             has_room
         };
-        // One program's many services could fill the message, so those that nobody is known to need come last.
+        // One program's many services could fill the message, so those that nobody is known to depend on come last.
         let awaited: BTreeSet<_> = self.chains.waits.values().flatten().map(|wait| &wait.dependency).collect();
         let (needed, others): (Vec<_>, Vec<_>) =
             self.chains.waits.keys().partition(|name| {
@@ -132,7 +133,8 @@ impl Warnings {
         waits.take_while(fits).collect()
     }
 
-    /// A message has one dependency for each caller, so one that leads out of a cycle comes first.
+    /// The dependency to publish for a caller. A message has only one for each caller, so one that leads out of a cycle
+    /// is preferred.
     fn to_publish<'a>(&'a self, caller: &'a str, now: MonoTime) -> Option<&'a str> {
         if self.is_unwell(caller, now) && self.causes(caller, &[], now).is_empty() {
             return Some(caller);
@@ -218,7 +220,7 @@ impl Warnings {
         lasting.zip(roots).for_each(|(wait, root)| wait.root = root);
     }
 
-    /// Sets aside the waits that ended before a call to their caller did, if that caller is well.
+    /// Supersedes the waits that ended before the last call to their caller, if that caller is healthy.
     fn end_aftermaths(&mut self, now: MonoTime) {
         let called =
             self.chains.waits.keys().map(|caller| self.last_called(caller).filter(|_| !self.is_unwell(caller, now)));
@@ -230,7 +232,7 @@ impl Warnings {
         }
     }
 
-    /// Sets aside old waits that explain nothing, such as one for an optional dependency, once there is a later one.
+    /// Supersedes old waits that explain nothing, such as one for an optional dependency, once there is a later one.
     fn supersede(&mut self) {
         for (caller, waits) in &mut self.chains.waits {
             let latest = waits.iter().filter(|wait| wait.is_local).map(|wait| wait.spell.began).max();

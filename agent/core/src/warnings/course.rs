@@ -1,5 +1,5 @@
-//! When a service was healthy and when it was in trouble, as this host's calls show. That tells a dependency that
-//! caused the trouble from one that merely fails at the same time.
+//! When a service was healthy and when it was in trouble, as this host's calls show. That distinguishes a dependency
+//! that caused the trouble from one that merely fails at the same time.
 
 use std::time::Duration;
 

@@ -159,7 +159,8 @@ const PERIOD: Duration = Duration::from_secs(150);
 /// The number of calls remembered individually.
 const LATEST: u32 = u16::BITS;
 
-/// Unusual calls per thousand that are tolerated: by definition there are a hundred, and they come in clusters.
+/// Unusual calls per thousand that are tolerated. A hundred exceed the 90th percentile by definition, and they come in
+/// clusters.
 const TOLERATED: i32 = 350;
 
 /// Extra latency that is too small to warn about. So is a quarter of the usual latency.

@@ -101,8 +101,9 @@ const TOLERATED: i32 = 50;
 /// A young baseline soon learns a partial outage, so no more than this many failures per thousand count as usual.
 const BASELINE_MAX: i32 = 50;
 
-/// At a loss of one call in ten, this many are served in a row once in 200 times.
+/// This many served calls in a row end the losses. At a loss of one call in ten, that happens by chance once in 200
+/// times.
 const RECOVERED_AFTER: u64 = 50;
 
-/// At a higher rate, it takes the calls among which this many would have been lost.
+/// At a higher loss rate, the losses end after so many served calls that this many of them would have been lost.
 const MISSED_LOSSES: u64 = 8;

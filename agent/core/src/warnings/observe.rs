@@ -115,7 +115,7 @@ fn classified(services: &Services, service: &str, call: &Call) -> Outcome {
     services.view(service).map_or(call.outcome, |view| view.breaker.policy().classify(call))
 }
 
-/// Overdue calls hang if no other call has ended for this long. Beside answers, they may be long polls.
+/// Overdue calls hang if no other call has ended for this long. While other calls are answered, they may be long polls.
 const STALLED_AFTER: Duration = Duration::from_secs(3);
 
 /// One or two long calls may be streams.

@@ -1,11 +1,11 @@
-//! When there is a warning, when there is none, and whom it names.
+//! Tests when a warning begins and ends, and which service it names as the cause.
 
 use proptest::prelude::*;
 
 use super::*;
 use crate::policy::{LatencyLimit, Quantile};
 
-/// Calls that go round: each of them once every 100 ms.
+/// Plays a set of calls repeatedly, each of them once every 100 ms.
 #[derive(Default)]
 struct Calls {
     warnings: Warnings,

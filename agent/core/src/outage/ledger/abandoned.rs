@@ -1,4 +1,4 @@
-//! Counts the calls that callers gave up on during an incident, although no breaker holds them against the service.
+//! Counts the calls that callers abandoned during an incident, although no breaker counts them as failures.
 //!
 //! A breaker compares an abandoned call with the latest answers, which in an overload are all late. The views compare it
 //! with the baseline. Such calls start no incident and prolong none, because the loser of two hedged calls looks the same.

@@ -102,7 +102,8 @@ impl Ledger {
         }
     }
 
-    /// Records calls that a drill rejected. That is an operator's doing, spares nothing, and is no incident.
+    /// Records calls that a drill rejected. They are attributed to the operator, avoid no failures, and start no
+    /// incident.
     pub fn record_drilled(&mut self, services: &Services, service: &str, calls: u32) {
         if let Some(view) = services.view(service) {
             self.account(services, &view.name).outage_stats.rejected[RejectionSource::Operator as usize] +=
@@ -110,7 +111,8 @@ impl Ledger {
         }
     }
 
-    /// Adds rejections to the estimate for the limit on overdue calls. Returns the newly spared failures, in millionths.
+    /// Adds rejections to the estimate for the limit on overdue calls. Returns the newly avoided failures, in
+    /// millionths.
     pub fn record_limited(&mut self, services: &Services, now: MonoTime, service: &str, calls: u32) -> u64 {
         let Some(asked) = services.view(service) else { return 0 };
         let share =
@@ -125,7 +127,7 @@ impl Ledger {
         spared_ppm
     }
 
-    /// Records refused calls and estimates how many failures that spared, in millionths of a call.
+    /// Records rejected calls, and returns an estimate of the failures that this avoided, in millionths of a call.
     pub fn record_rejected(
         &mut self,
         host @ HostState { services, failures, .. }: HostState<'_>,
@@ -178,7 +180,7 @@ impl Ledger {
             stats.prevented_us = stats.prevented_us.saturating_add(saved_us);
         }
         if !self.ongoing.contains(&by.name) {
-            // An override, or a ramp that follows the peers, is an incident only on the hosts where it refuses calls.
+            // An override, or a ramp that follows the peers, is an incident only on the hosts where it rejects calls.
             let operator = Reason::Operator(by.breaker.state().local_override().map(LocalOverride::operator));
             let reason = by.breaker.reason().filter(|_| state != StateKind::ForcedOpen).unwrap_or(&operator);
             self.begin(host, now, by, by.breaker.since(), Trigger::new(reason, None));
@@ -189,7 +191,8 @@ impl Ledger {
         spared_ppm
     }
 
-    /// Records refusals that no current state explains. Either a client reports them just after their cause has ended,
+    /// Records rejections that no current state explains. Either a client reports them just after their cause has
+    /// ended,
     /// or they exceeded this host's limit on calls in flight.
     fn record_rejected_while_closed(&mut self, services: &Services, now: MonoTime, asked: &Service, calls: u64) {
         let (mut cause, mut is_in_incident) = (None, false);
@@ -235,7 +238,8 @@ pub(super) fn share(part: u64, of: u64) -> u64 {
     (part.min(of) * 1_000_000).checked_div(of).unwrap_or_default()
 }
 
-/// Clients report the calls that the page refused within a tenth of a second. The rest allows for a busy host.
+/// Clients report the calls that they rejected from the shared page within a tenth of a second. The rest allows for a
+/// busy host.
 const REPORT_DELAY_MAX: Duration = Duration::from_secs(1);
 
 /// Rejections that are further apart are unrelated.

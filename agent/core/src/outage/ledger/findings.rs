@@ -36,11 +36,11 @@ impl Ledger {
         let is_slow = view.backlogs.overdue() == 0 && !view.backlogs.is_limited_by_agent();
         let symptom = if is_slow { Symptom::Slow } else { Symptom::Hanging };
         let hang = hang.map(|(since, until)| Finding { symptom, since, until: until.unwrap_or(now) });
-        // What began and ended before the last transition is left over from an outage.
+        // A symptom that began and ended before the last transition is left over from an outage.
         let changed_at = view.breaker.reason().map(|_| view.breaker.since());
         let symptoms = host.symptoms.at(now, slot, view);
         let sampled = symptoms.findings(now).filter(|finding| Some(finding.until) >= changed_at);
-        // A warning lags the calls, so the samples time it where they can.
+        // A warning lags behind the calls, so its start is taken from the samples where possible.
         let warning = host.warnings.warning(now, view.name.as_str()).filter(|warning| !warning.failing);
         let warning = warning.filter(|warning| {
             warning.exceeded.is_some()

@@ -1,4 +1,4 @@
-//! Ends the incidents that a host has too few calls to see the end of.
+//! Ends an incident when this host has too few calls to observe its end.
 //!
 //! - An instance that nobody tries to call any more has *retired*, and its incident ends with its last call.
 //! - A service's incident does not span a long pause in its calls, or a recovery that the peers have seen.
@@ -29,7 +29,7 @@ use crate::time::MonoTime;
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Pauses {
     attempts: Attempts,
-    /// When they last changed.
+    /// When `attempts` last changed.
     active_at: MonoTime,
     longest: Duration,
     /// The successful calls of the whole top-level service at that time.
@@ -73,7 +73,7 @@ impl Ledger {
         &self.watched
     }
 
-    /// Applies the rules above. Returns whether the service's failures so far are over.
+    /// Applies the rules in this module's header. Returns whether the service's failures so far are over.
     pub fn review_pause(&mut self, host: HostState<'_>, now: MonoTime, service: &ServiceName) -> bool {
         if !self.watched.contains(service) {
             return false;
@@ -159,7 +159,8 @@ impl Ledger {
         if view.state() != StateKind::Closed {
             pauses.resumed_at = now;
         }
-        // After a burst of calls, the pause may lie between two outages. After a few, it is this caller's pace.
+        // After a burst of calls, the pause may lie between two outages. After only a few calls, it is this caller's
+        // usual interval.
         let lost = incidents.current().map_or(0, |last| last.cost.failed.saturating_add(last.cost.rejected));
         if view.parent.is_none() && lost >= BURST_CALLS {
             pauses.longest = Duration::ZERO;
@@ -185,7 +186,7 @@ impl Pauses {
         Self { idle: Some(CallCount::default()), ..Self::default() }
     }
 
-    /// Starts to follow new trouble. Its first failures show the caller's pace.
+    /// Starts to follow new trouble. Its first failures show the usual interval between this caller's calls.
     pub(super) fn begin(&mut self, host: HostState<'_>, now: MonoTime, view: &Service, is_covered: bool) {
         let between_failures = host.failures.onset(view).and_then(|onset| {
             let gaps = host.failures.count(view).failed.saturating_sub(onset.before.failed + 1);
@@ -218,7 +219,7 @@ impl Pauses {
             (Elsewhere::Failing, _) => PeerTrend::Failing,
             (_, PeerTrend::Improving(_)) if is_failing(recent.failed.into(), recent.calls.into()) => PeerTrend::Failing,
             (Elsewhere::Healthy, PeerTrend::Failing) => PeerTrend::Improving(now),
-            // The trouble that outlasts theirs is this host's own.
+            // Failures that continue after the peers have recovered are this host's own problem.
             (_, PeerTrend::Recovered) if has_failed_since(now.before(RECOVERED_AFTER)) => PeerTrend::Unknown,
             (_, PeerTrend::Improving(since)) if has_failed_since(since) => PeerTrend::Unknown,
             (Elsewhere::Healthy, PeerTrend::Improving(since))
@@ -254,7 +255,7 @@ const PAUSE_MAX: Duration = Duration::from_secs(600);
 /// A successful probe ends an incident if no call is lost for this long, although the breaker needs more probes.
 const PROBED_AFTER: Duration = Duration::from_secs(30);
 
-/// What shows that the service has recovered for the peers.
+/// The service has recovered for the peers once they have succeeded for this long, with this many calls.
 const RECOVERED_AFTER: Duration = Duration::from_secs(5);
 const RECOVERED_CALLS: u64 = 20;
 

@@ -41,6 +41,6 @@ impl Ledger {
     }
 }
 
-/// How long calls wait for room before they are rejected.
+/// How long calls wait for a slot in a worker pool before they are rejected.
 const KNOWN_POOL_WAIT: Duration = Duration::from_millis(750);
 const ASSUMED_POOL_WAIT: Duration = Duration::from_millis(2_500);

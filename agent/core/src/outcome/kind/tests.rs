@@ -1,4 +1,4 @@
-//! Which words stand for which, by families; and that spelling does not matter.
+//! Tests which names of failures match each other, and that their spelling does not matter.
 
 use proptest::prelude::*;
 
