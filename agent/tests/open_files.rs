@@ -24,7 +24,7 @@ fn said_under(limits: &str) -> String {
 }
 
 #[test]
-fn an_agent_that_cannot_raise_the_limit_of_open_files_far_enough_says_so_and_runs() {
+fn agent_warns_and_runs_if_the_open_file_limit_is_too_low() {
     let said = said_under("ulimit -S -n 100 && ulimit -H -n 200");
     assert!(
         said.contains("cannot raise the open file limit enough for 1024 connections") && said.contains("limit=200"),

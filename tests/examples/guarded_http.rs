@@ -34,8 +34,8 @@ async fn main() -> Result<(), Box<dyn Error>> {
         match guarded.get(format!("http://{address}/ill")).send().await {
             Ok(answer) => println!("reqwest, call {call}: {}", answer.status()),
             Err(reqwest_middleware::Error::Middleware(error)) => match error.downcast_ref::<CallError<Never>>() {
-                Some(CallError::Rejected(refused)) => {
-                    println!("reqwest, call {call}: {refused}");
+                Some(CallError::Rejected(rejected)) => {
+                    println!("reqwest, call {call}: {rejected}");
                     break;
                 }
                 _ => return Err(error.into()),
@@ -52,7 +52,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
         let request = reqwest::Request::new(reqwest::Method::GET, Url::parse(&format!("http://{address}/{path}"))?);
         match layered.call(request).await {
             Ok(answer) => println!("tower, {path}: {}", answer.status()),
-            Err(CallError::Rejected(refused)) => println!("tower, {path}: {refused}"),
+            Err(CallError::Rejected(rejected)) => println!("tower, {path}: {rejected}"),
             Err(error) => return Err(error.to_string().into()),
         }
     }

@@ -2,7 +2,7 @@
 //! (`cargo run --release --bin breakerd`), then `cargo run -p breaker-tests --features examples --example with_axum`.
 //!
 //! The handler of `/pay` answers with 502, as if what it depends on were gone. After ten failures in a row its breaker
-//! opens, and callers get a refusal with a retry time, without the handler running. `/health` is not guarded.
+//! opens, and callers get a rejection with a retry time, without the handler running. `/health` is not guarded.
 
 #![expect(clippy::print_stdout, reason = "an example shows what it does")]
 
@@ -47,7 +47,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
 /// What a caller is told instead of an answer of the handler.
 async fn reject(error: CallError<Infallible>) -> Response {
     let wait = match &error {
-        CallError::Rejected(refused) => refused.retry_after().unwrap_or_default().as_secs() + 1,
+        CallError::Rejected(rejected) => rejected.retry_after().unwrap_or_default().as_secs() + 1,
         _ => 1,
     };
     (StatusCode::SERVICE_UNAVAILABLE, [(RETRY_AFTER, wait.to_string())], error.to_string()).into_response()

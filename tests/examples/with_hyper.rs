@@ -29,8 +29,8 @@ async fn main() -> Result<(), Box<dyn Error + Send + Sync>> {
     for call in 1.. {
         match guarded.call(Request::get(format!("http://{address}/")).body(String::new())?).await {
             Ok(answer) => println!("call {call}: {}", answer.status()),
-            Err(refused) if matches!(refused.downcast_ref(), Some(CallError::<Infallible>::Rejected(_))) => {
-                println!("call {call}: {refused}");
+            Err(rejected) if matches!(rejected.downcast_ref(), Some(CallError::<Infallible>::Rejected(_))) => {
+                println!("call {call}: {rejected}");
                 break;
             }
             Err(error) => return Err(error),

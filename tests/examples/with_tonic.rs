@@ -36,8 +36,8 @@ async fn main() -> Result<(), Box<dyn Error>> {
         let answer = client.unary(Request::new(()), method, ProstCodec::<(), ()>::default()).await;
         let status = answer.expect_err("nothing is available");
         let cause = status.source().and_then(|cause| cause.downcast_ref::<CallError<Infallible>>());
-        if let Some(CallError::Rejected(refused)) = cause {
-            println!("call {call}: {refused}");
+        if let Some(CallError::Rejected(rejected)) = cause {
+            println!("call {call}: {rejected}");
             break;
         }
         println!("call {call}: {:?}, {}", status.code(), status.message());

@@ -27,7 +27,7 @@ pub struct Fault {
     pub what: String,
 }
 
-/// A rule that a word must not stand in some files.
+/// A rule that a word must not appear in some files.
 #[derive(Clone, Copy, Debug)]
 pub struct Ban {
     /// Files whose path starts so.

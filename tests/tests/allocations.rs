@@ -54,7 +54,7 @@ async fn a_call_by_the_page_allocates_nothing_whether_it_goes_or_not() {
     eventually("it to open", || async { service.acquire().await.err() }).await;
     let before = ALLOCATIONS.get();
     for _ in 0..10_000 {
-        assert!(service.acquire().await.is_err_and(|refused| refused.retry_after().is_some()));
+        assert!(service.acquire().await.is_err_and(|rejected| rejected.retry_after().is_some()));
     }
-    assert_eq!(ALLOCATIONS.get() - before, 0, "calls that are refused");
+    assert_eq!(ALLOCATIONS.get() - before, 0, "calls that are rejected");
 }

@@ -42,7 +42,7 @@ const FIXED_1S_ADVISORY: &str =
 const NOT_AT_ALL: RangeInclusive<u64> = exactly(NEVER);
 /// When the pooled rate trips a dead service. It takes at least 17 failures.
 const POOLED_TRIP: RangeInclusive<u64> = 170..=300;
-/// The longest pause between the probes of an opening.
+/// The longest pause between the probes of a cluster trip.
 const SHARED_PROBES: RangeInclusive<u64> = 400..=800;
 
 const fn exactly(value: u64) -> RangeInclusive<u64> {
@@ -389,7 +389,7 @@ pub(crate) const CASES: &[Case] = &[
         one_host: [500..=1_100, 500..=1_100],
         three_hosts: [SHARED_PROBES, 4_900..=5_300],
     },
-    // A fixed policy ignores Retry-After, and otherwise does not change an opening.
+    // A fixed policy ignores Retry-After, and otherwise does not change a cluster trip.
     Case {
         setting: "recovery_mode: fixed",
         beside: "recovery_mode: adaptive, recovery_timeout: 5s, backoff: {jitter: none}",
@@ -398,7 +398,7 @@ pub(crate) const CASES: &[Case] = &[
         one_host: [3_000..=3_400, 5_000..=5_020],
         three_hosts: [2_500..=3_800, SHARED_PROBES],
     },
-    // In an opening, it only caps Retry-After.
+    // In a cluster trip, this setting only caps Retry-After.
     Case {
         setting: "recovery_timeout: 5s",
         beside: FIXED_1S,
@@ -463,7 +463,7 @@ pub(crate) const CASES: &[Case] = &[
         one_host: [exactly(3), exactly(20)],
         three_hosts: [3..=6, 20..=23],
     },
-    // An opening does not wait for probes that hang.
+    // A cluster trip does not wait for probes that hang.
     // Overdue probes would delay the next ones, whatever their lease.
     Case {
         setting: "half_open.permit_lease: 2s",

@@ -199,7 +199,7 @@ impl Agent {
     }
 
     /// Calls `web` under `breakerctl run SERVICE`. The exit status is 7 if the connection fails, 22 for an HTTP error,
-    /// and 75 if the call is refused.
+    /// and 75 if the call is rejected.
     pub fn call(&self, service: &str, web: &Web) -> Ended {
         Ended::of(self.ctl_command(&["run", service, "--"]).arg(&binaries().fetch).arg(web.url()))
     }

@@ -8,8 +8,8 @@ use breaker_client::wire::{CallReport, DrillReport, DrillState, Faults, State};
 use breaker_client::{CallError, Client, Connector, Options};
 use breaker_tests::harness::{Agent, Cluster, Web, WebHealth, eventually};
 
-/// Calls the service for as long as the test lasts, and notes who was refused and not by a drill.
-async fn app(client: Client, url: String, refused: Arc<std::sync::atomic::AtomicU64>) {
+/// Calls the service for as long as the test lasts, and counts the rejections that no drill has caused.
+async fn app(client: Client, url: String, real_rejections: Arc<std::sync::atomic::AtomicU64>) {
     let service = client.service("pay");
     let mut turns = tokio::time::interval(Duration::from_millis(10));
     loop {
@@ -23,7 +23,7 @@ async fn app(client: Client, url: String, refused: Arc<std::sync::atomic::Atomic
         if let Err(CallError::Rejected(rejected)) = call
             && !rejected.is_drill()
         {
-            refused.fetch_add(1, std::sync::atomic::Ordering::Relaxed);
+            real_rejections.fetch_add(1, std::sync::atomic::Ordering::Relaxed);
         }
     }
 }
@@ -34,16 +34,18 @@ async fn newest(client: &Client) -> Option<DrillReport> {
 }
 
 #[tokio::test]
-async fn a_drill_opens_the_breaker_of_one_host_of_four_and_a_real_failure_ends_the_next() {
+async fn drill_trips_one_host_of_four_and_real_failures_end_a_drill() {
     let web = Web::start();
     let cluster = Cluster::start(4, "drills: on\ncircuit_breaker: {recovery_timeout: 1s, ramp: off}");
     // A busy machine is no part of this.
     let options = Options::with_deadline(Duration::from_secs(5));
     let connect = |agent: &Agent| Client::connect_with(Connector::path(&agent.socket()), &options);
     let clients: Vec<Client> = cluster.agents.iter().map(connect).collect();
-    let refused = Arc::default();
-    let apps: Vec<_> =
-        clients.iter().map(|client| tokio::spawn(app(client.clone(), web.url(), Arc::clone(&refused)))).collect();
+    let real_rejections = Arc::default();
+    let apps: Vec<_> = clients
+        .iter()
+        .map(|client| tokio::spawn(app(client.clone(), web.url(), Arc::clone(&real_rejections))))
+        .collect();
     let faults = Faults { fail_ppm: 1_000_000, delay_ms: 0, hosts_ppm: 250_000, for_ms: 3_000 };
     eventually("the drill to begin", || async { clients[0].drill("pay", faults).await.ok() }).await;
     let report = eventually("the drill to end", || async {
@@ -52,7 +54,7 @@ async fn a_drill_opens_the_breaker_of_one_host_of_four_and_a_real_failure_ends_t
     });
     let report = report.await;
     assert_eq!((report.has_passed(), report.hosts.len()), (Some(true), 1), "{report:?}");
-    assert_eq!(refused.load(std::sync::atomic::Ordering::Relaxed), 0, "nobody was refused for real");
+    assert_eq!(real_rejections.load(std::sync::atomic::Ordering::Relaxed), 0, "only the drill rejected calls");
     let statuses = cluster.agents.iter().map(|agent| agent.service("pay"));
     let (states, rejected): (Vec<State>, Vec<u64>) = statuses.map(|status| (status.state, status.rejected)).unzip();
     assert!(states.iter().all(|state| *state == State::Closed), "{states:?}");

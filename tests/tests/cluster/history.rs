@@ -14,7 +14,7 @@ fn week(agent: &Agent, words: &[&str]) -> (Value, Value) {
 }
 
 #[test]
-fn the_history_of_a_cluster_is_the_sum_of_its_hosts_also_after_a_restart() {
+fn cluster_history_sums_its_hosts_and_survives_a_restart() {
     let mut cluster = Cluster::start(3, &policy("failure_threshold: 3, recovery_timeout: 1s"));
     for (agent, calls) in cluster.agents.iter().zip([1, 2, 4]) {
         for _ in 0..calls {
@@ -40,8 +40,8 @@ fn the_history_of_a_cluster_is_the_sum_of_its_hosts_also_after_a_restart() {
         let page = agent.ctl(&["incidents", "pay", "--format", "json"]).well().json();
         let cost = &page["incidents"][0]["cost"];
         assert_eq!((&page["answered"], &cost["failed"]), (&3.into(), &3.into()), "{page}");
-        let [refused, spared_ppm] = ["refused", "spared_ppm"].map(|key| cost[key].as_u64().unwrap());
-        assert!(refused > 0 && (1..=refused * 1_000_000).contains(&spared_ppm), "{page}");
+        let [rejected, spared_ppm] = ["refused", "spared_ppm"].map(|key| cost[key].as_u64().unwrap());
+        assert!(rejected > 0 && (1..=rejected * 1_000_000).contains(&spared_ppm), "{page}");
     }
     let released = cluster.agents[1].connect().ask(Request::Incidents { service: None, cluster: true });
     assert!(

@@ -1,4 +1,4 @@
-//! The policy keys that act outside the breaker, after a trip on one host and in an opening of three.
+//! The policy keys that act outside the breaker, after a trip on one host and in a cluster trip of three.
 
 use breaker_client::fallback::Answer;
 use breaker_client::wire::{CallReport, State};

@@ -68,7 +68,7 @@ fn a_change_right_before_the_end_outlives_it() {
 }
 
 #[test]
-fn who_would_be_locked_out_is_named_and_who_was_off_says_what_it_needs() {
+fn key_change_names_locked_out_host_which_reports_the_missing_key() {
     let mut cluster = Cluster::start(3, "");
     let mut off = cluster.agents.pop().expect("there are three");
     off.kill();

@@ -177,7 +177,7 @@ fn members_show_settings_that_differ() {
 }
 
 #[test]
-fn an_agent_rejoins_from_saved_peers_at_a_new_address_when_its_seed_is_gone() {
+fn moved_agent_rejoins_through_saved_peers_without_its_seed() {
     let mut seed = of("a", None, &[]).start();
     let [peer, mut moved] = ["b", "c"].map(|node| of(node, None, &[seed.gossip_address()]).start());
     let (file, address) = (moved.socket().with_extension("peers"), peer.gossip_address().to_string());

@@ -17,7 +17,7 @@ fn run(agent: &Agent, namespace: &str, service: &str, command: &str) -> i32 {
 fn a_cluster_opens_a_service_only_in_its_namespace() {
     // No host makes enough calls in this window to trip by itself.
     let cluster = Cluster::start(3, "circuit_breaker: {failure_threshold: off, sliding_window: {size: 1ms}}");
-    wait_for("an opening on all hosts", || {
+    wait_for("a cluster trip on all hosts", || {
         for agent in &cluster.agents {
             run(agent, "test", "api", "false");
         }

@@ -9,7 +9,7 @@ fn peers(agent: &Agent) -> Vec<PeerDigest> {
 }
 
 #[test]
-fn what_one_agent_learns_of_an_outage_the_others_show_until_it_is_over() {
+fn peers_show_one_agents_outage_until_it_ends() {
     let cluster = Cluster::start(3, &policy("failure_threshold: 4, recovery_timeout: 8s, success_threshold: 2"));
     let (caller, others) = cluster.agents.split_first().expect("there are three");
     let mut web = Web::start();
@@ -19,7 +19,7 @@ fn what_one_agent_learns_of_an_outage_the_others_show_until_it_is_over() {
     for _ in 0..4 {
         assert_eq!(caller.call("shop", &web).code, 7, "the status for a refused connection");
     }
-    assert_eq!(caller.call("shop", &web).code, 75, "the breaker refuses");
+    assert_eq!(caller.call("shop", &web).code, 75, "the breaker rejects the call");
     for other in others {
         let heard =
             wait_for("the others to show it", || peers(other).into_iter().find(|digest| digest.state == State::Open));

@@ -9,7 +9,7 @@ fn is(agent: &Agent, service: &str, state: State) -> Option<ServiceStatus> {
 }
 
 #[test]
-fn a_word_for_all_reaches_who_starts_later_and_outlives_the_host_where_it_was_said() {
+fn cluster_override_reaches_new_hosts_and_outlives_its_origin() {
     let mut cluster = Cluster::start(3, &policy("failure_threshold: 5"));
     let said = cluster.agents[0].ctl(&["force-open", "pay", "--cluster", "--for", "1h", "--reason", "deploy"]).well();
     assert!(
@@ -19,7 +19,7 @@ fn a_word_for_all_reaches_who_starts_later_and_outlives_the_host_where_it_was_sa
     );
     for agent in &cluster.agents {
         let held =
-            wait_for("all to refuse it", || is(agent, "pay", State::ForcedOpen)).operator.expect("it is an operator's");
+            wait_for("all to reject it", || is(agent, "pay", State::ForcedOpen)).operator.expect("it is an operator's");
         assert!(held.reason.expect("why").contains("deploy (cluster-wide, from a)"));
         assert!(held.ends_in_ms.is_some_and(|ms| (3_500_000..=3_600_000).contains(&ms)), "{:?}", held.ends_in_ms);
     }
@@ -32,7 +32,7 @@ fn a_word_for_all_reaches_who_starts_later_and_outlives_the_host_where_it_was_sa
     cluster.agents[0].signal(Signal::TERM);
     cluster.agents[0].wait_end();
     let late = member("late", Some(&cluster.ring), &[seed], &policy("failure_threshold: 5")).start();
-    wait_for("the newcomer to refuse it", || is(&late, "pay", State::ForcedOpen));
+    wait_for("the newcomer to reject it", || is(&late, "pay", State::ForcedOpen));
     assert!(is(&cluster.agents[2], "pay", State::Closed).is_some(), "it was followed once");
     let up_ms = late.status().agent.up_ms;
     let status = late.ctl(&["status", "pay", "--format", "json"]).well().json();

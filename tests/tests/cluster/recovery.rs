@@ -164,8 +164,8 @@ async fn benchmark_cold_service_recovers_with_agents() {
     shop.is_full().await;
     shop.goes_down();
     // The first probe follows within a second, and the breaker stays half-open while probes fail.
-    let refuses = |agent: &Agent| matches!(agent.service("shop").state, State::Open | State::HalfOpen);
-    eventually("all to refuse", || async { cluster.agents.iter().all(refuses).then_some(()) }).await;
+    let rejects = |agent: &Agent| matches!(agent.service("shop").state, State::Open | State::HalfOpen);
+    eventually("all to reject calls", || async { cluster.agents.iter().all(rejects).then_some(()) }).await;
     println!("it comes back");
     shop.comes_back_cold();
     let before = (shop.offered.load(Relaxed), shop.good.load(Relaxed));

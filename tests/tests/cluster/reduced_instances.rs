@@ -86,7 +86,7 @@ fn events_and_every_dashboard_show_that_an_instance_was_named() {
 }
 
 #[test]
-fn the_stated_rate_leaves_out_the_healthy_past_also_on_a_host_that_has_not_met_the_fault() {
+fn stated_failure_rate_excludes_the_healthy_past_on_every_host() {
     let cluster = Cluster::start(3, "");
     let [first, second, spared] = &cluster.agents[..] else { panic!("there are three") };
     for agent in &cluster.agents {
@@ -171,7 +171,7 @@ fn shadow_mode_shows_the_real_share_and_what_the_weight_would_be() {
 }
 
 #[test]
-fn an_endpoint_with_a_reduced_weight_is_degraded_and_an_open_one_is_one_of_all_instances() {
+fn reduced_endpoint_is_degraded_and_open_endpoint_only_degrades_its_service() {
     let agent = Agent::alone(&policy("recovery_timeout: 10m"));
     let verdicts = || ["pay", "pay/b"].map(|name| agent.service_view(name).summary.verdict);
     agent.report(&["pay/b"], &CallReport::success(), 1);

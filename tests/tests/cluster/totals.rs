@@ -162,7 +162,7 @@ async fn fail(callers: &mut [Caller<'_>]) {
 
 #[test]
 fn every_view_agrees_with_the_log_of_the_callers() {
-    // Neither host trips alone, or the other's recent successes could keep it out of the opening.
+    // Neither host trips alone, or the other's recent successes could keep it out of the cluster trip.
     let keys = "failure_threshold: off, sliding_window: {size: 1ms}, ramp: off, adaptive_concurrency: false";
     let mut cluster = Cluster::start(3, &format!("cluster: {{recovery_timeout: 1s}}\n{}", policy(keys)));
     let [a, b, idle] = &mut cluster.agents[..] else { panic!("there are three") };

@@ -99,8 +99,8 @@ fn prometheus_reads_what_the_dashboard_and_the_alerts_ask_for() {
         let query = query.replace("$service", ".*").replace("$__range", "1m").replace("$__rate_interval", "10s");
         prometheus.query(&query).unwrap_or_else(|error| panic!("{query}: {error}"));
     }
-    let refused = r#"count(count by (service) (breakerd_state{state=~"open|half_open"} == 1))"#;
-    assert_eq!(value(refused), Some(2.0), "pay and muted");
+    let rejecting = r#"count(count by (service) (breakerd_state{state=~"open|half_open"} == 1))"#;
+    assert_eq!(value(rejecting), Some(2.0), "pay and muted");
 }
 
 #[test]

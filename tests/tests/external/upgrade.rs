@@ -32,7 +32,7 @@ const POLICY: &str = "circuit_breaker: {failure_threshold: off, sliding_window: 
 /// The coverage of a cluster view if the release has no views. Its failure digests then stand in for its reports.
 const WITHOUT_OLD_AGENTS: &str = "2 of 4 hosts (no answer from old-a, old-b)";
 
-/// Each agent has a call made that ends so, unless it refuses it.
+/// Runs the command `how` as a call on each agent, unless that agent rejects it.
 fn call(agents: &[Agent], how: &str) {
     for agent in agents {
         let code = agent.ctl(&["run", "pay", "--", how]).code;
@@ -40,7 +40,7 @@ fn call(agents: &[Agent], how: &str) {
     }
 }
 
-/// The opening each agent is in.
+/// Returns the number of the cluster trip that each agent is in.
 fn cluster_trips(agents: &[Agent]) -> Vec<Option<u64>> {
     let cluster_trip = |agent: &Agent| agent.service("pay").cluster?.opening.map(|cluster_trip| cluster_trip.number);
     agents.iter().map(cluster_trip).collect()
@@ -136,12 +136,12 @@ fn trip_and_recover_together(commit: &str, coverage: &str) {
     }
     assert_eq!(cluster_trips(&agents), [None; 4], "one host in trouble opens nothing for anybody");
 
-    let opened = wait_for("all to refuse a dead service", || {
+    let opened = wait_for("all to reject a dead service", || {
         call(&agents, "false");
         let opened = cluster_trips(&agents);
         opened.iter().all(Option::is_some).then_some(opened)
     });
-    assert_eq!(opened, [Some(1); 4], "one opening for all");
+    assert_eq!(opened, [Some(1); 4], "one cluster trip for all");
     wait_for(&format!("a view of {coverage} in which all are affected"), || {
         let view = agents[1].cluster_view();
         (view.coverage.describe() == coverage && view.services[0].affected == 4).then_some(())
@@ -162,7 +162,10 @@ fn trip_and_recover_together(commit: &str, coverage: &str) {
         call(&agents, "true");
         agents.iter().all(|agent| agent.service("pay").state == State::Closed).then_some(())
     });
-    assert!(cluster_trips(&agents).iter().all(|number| number.is_none_or(|number| number == 1)), "no second opening");
+    assert!(
+        cluster_trips(&agents).iter().all(|number| number.is_none_or(|number| number == 1)),
+        "no second cluster trip"
+    );
 }
 
 #[test]

@@ -73,7 +73,7 @@ fn an_agent_of_root_lets_in_whom_its_socket_names_and_says_so() {
 
 #[tokio::test]
 #[ignore = "needs root"]
-async fn false_reports_of_one_user_refuse_a_service_to_him_alone() {
+async fn false_reports_of_one_user_reject_only_that_users_calls() {
     require_root();
     let agent = Agent::alone("socket: {mode: \"0666\"}");
     let client =
@@ -84,10 +84,10 @@ async fn false_reports_of_one_user_refuse_a_service_to_him_alone() {
     for _ in 0..10 {
         assert_eq!(visitor.ctl(STRANGER, STRANGER, &["report", "payments", "failure"]).code, 0);
     }
-    let refused = visitor.ctl(STRANGER, STRANGER, &["check", "payments"]);
-    assert_eq!(refused.code, 10, "{refused:?}");
+    let rejected = visitor.ctl(STRANGER, STRANGER, &["check", "payments"]);
+    assert_eq!(rejected.code, 10, "{rejected:?}");
     for call in 0..1_000 {
-        payments.acquire().await.unwrap_or_else(|refusal| panic!("call {call}: {refusal}")).success();
+        payments.acquire().await.unwrap_or_else(|rejection| panic!("call {call}: {rejection}")).success();
     }
     let told = agent.service("payments");
     assert_eq!(told.state, State::Open);

@@ -1,6 +1,6 @@
 //! Several hosts, each with an address and an agent of its own, a real service between them, and a network that breaks.
 //!
-//! What one host learns is refused on all: that is tested here as its users have it, with real processes on real
+//! When some hosts detect an outage, all reject calls. This is tested as users run it, with real processes on real
 //! addresses, and again on loopback. Figures and odd cases belong to the simulator.
 
 /// Runs each of these functions as two tests: on loopback, and in network namespaces. A `timed` one returns its
@@ -52,14 +52,14 @@ use breaker_tests::harness::{Agent, Hosts, Web, policy, wait_for};
 /// Failures in a row that trip a host's own breaker, in these tests.
 const ROW: usize = 4;
 
-/// Agents whose own breakers trip after [`ROW`] failures, and whose openings last so long (less the jitter, a half at
-/// most) before a probe goes.
+/// Returns a configuration in which local breakers trip after [`ROW`] failures. A cluster trip sends its first probe
+/// after `recovery_timeout`, less a jitter of at most half.
 fn config(recovery_timeout: &str) -> String {
     let policy = policy(&format!("failure_threshold: {ROW}, recovery_timeout: 60s, success_threshold: 2, ramp: off"));
     format!("cluster: {{recovery_timeout: {recovery_timeout}}}\n{policy}")
 }
 
-/// The first two hosts call the service; it dies, and they find out by failed calls until they are refused.
+/// The first two hosts call the service. It dies, and their calls fail until they are rejected.
 fn callers_trip(hosts: &Hosts, web: &mut Web) {
     for host in [0, 1] {
         assert_eq!(hosts.call(host, "shop", web).well().out, "well\n");
@@ -69,7 +69,7 @@ fn callers_trip(hosts: &Hosts, web: &mut Web) {
         // One host that fails opens nothing elsewhere: the second's calls are its own until it has failed as often.
         let codes: Vec<i32> = (0..ROW).map(|_| hosts.call(host, "shop", web).code).collect();
         assert!(codes.iter().all(|code| *code == 7), "the status for a refused connection: {codes:?}");
-        assert_eq!(hosts.call(host, "shop", web).code, 75, "refused");
+        assert_eq!(hosts.call(host, "shop", web).code, 75, "rejected");
     }
 }
 

@@ -1,4 +1,4 @@
-//! A service dies for everybody: the host that never called it refuses too, and all let calls through when it is back.
+//! A service dies for all hosts. The host that never called it rejects calls too, and all allow them when it is back.
 
 use std::time::{Duration, Instant};
 
@@ -23,12 +23,12 @@ fn host_without_calls_trips_and_recovers_with_its_peers(ground: Ground) -> [Timi
         (told.len() == 2).then_some(told)
     });
     assert_eq!(told, ["a", "b"]);
-    let refused = wait_for("the third host to refuse", || {
+    let rejected = wait_for("the third host to reject calls", || {
         let asked = third.ctl(&["--format", "json", "check", "shop"]);
         (asked.code == 10).then_some(asked)
     });
     let took = tripped.elapsed();
-    assert_eq!(refused.json()["rejection"]["evidence"], "hearsay", "peers are all it knows of it: {refused:?}");
+    assert_eq!(rejected.json()["rejection"]["evidence"], "hearsay", "peers are all it knows of it: {rejected:?}");
     assert_eq!(third.service("shop").state, State::Open);
     let shown = third.ctl(&["status", "shop", "--peers"]).well().out;
     for node in ["a ", "b "] {
@@ -43,8 +43,8 @@ fn host_without_calls_trips_and_recovers_with_its_peers(ground: Ground) -> [Timi
 }
 
 /// The stage's partition, in the middle of an outage.
-fn a_host_cut_off_goes_on_by_itself_and_takes_the_clusters_place_once_it_is_back(ground: Ground) {
-    // A long timeout, so that after the partition it learns from the existing opening, not a new one.
+fn isolated_host_decides_alone_and_joins_the_cluster_trip_on_return(ground: Ground) {
+    // A long timeout, so that after the partition the host joins the existing cluster trip, not a new one.
     let hosts = Hosts::start(ground, &config("60s"));
     let (mut web, third) = (hosts.web(), &hosts.agents[2]);
     assert_eq!(hosts.call(2, "shop", &web).well().out, "well\n");
@@ -69,11 +69,11 @@ fn a_host_cut_off_goes_on_by_itself_and_takes_the_clusters_place_once_it_is_back
     assert_eq!(third.ctl(&["run", "local", "--", "true"]).code, 75);
 
     hosts.heal(2);
-    wait_for("the third to take the place of the others", || {
+    wait_for("the third to join the others' cluster trip", || {
         (third.service("shop").state == State::Open).then_some(())
     });
     assert_eq!(hosts.call(2, "shop", &web).code, 75, "not one failed call of its own");
-    // What it alone has failed at stays its own.
+    // A service that has failed only on the third host is rejected only there.
     wait_for("the others to hear of it", || (peers(&hosts.agents[0], "local") == ["c"]).then_some(()));
     assert_eq!(hosts.agents[0].ctl(&["check", "local"]).code, 0);
 }
@@ -83,7 +83,7 @@ fn after_a_partition_and_an_outage_all_hosts_are_closed(ground: Ground) {
     let hosts = Hosts::start(ground, &config("1s"));
     let mut web = hosts.web();
     callers_trip(&hosts, &mut web);
-    wait_for("the third to refuse, too", || (hosts.call(2, "shop", &web).code == 75).then_some(()));
+    wait_for("the third to reject calls, too", || (hosts.call(2, "shop", &web).code == 75).then_some(()));
     hosts.isolate(2);
     wait_for("the third to hear nobody", || hosts.reaches_nobody(2).then_some(()));
     web.start_again();
@@ -97,6 +97,6 @@ fn after_a_partition_and_an_outage_all_hosts_are_closed(ground: Ground) {
 
 on_each_ground!(timed host_without_calls_trips_and_recovers_with_its_peers);
 on_each_ground!(
-    a_host_cut_off_goes_on_by_itself_and_takes_the_clusters_place_once_it_is_back,
+    isolated_host_decides_alone_and_joins_the_cluster_trip_on_return,
     after_a_partition_and_an_outage_all_hosts_are_closed
 );

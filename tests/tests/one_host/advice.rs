@@ -36,7 +36,7 @@ fn verdict<'a>(document: &'a Value, policy: &str) -> Option<&'a Value> {
 
 #[test]
 #[ignore = "needs many seconds"]
-fn lengthy_a_better_policy_is_written_once_and_the_running_one_is_shown_until_a_reload() {
+fn lengthy_advised_policy_is_written_once_and_applies_after_a_reload() {
     let agent = Agent::alone(CONFIG);
     let file = agent.plan().folder().join("config.yaml");
     let advise =

@@ -1,4 +1,4 @@
-//! A busy application or a delayed agent: refusals and limits hold, and load alone refuses nothing.
+//! A busy application or a delayed agent: rejections and limits hold, and load alone rejects nothing.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
@@ -103,7 +103,7 @@ async fn only_a_possible_probe_asks_the_agent() {
 }
 
 #[tokio::test]
-async fn a_delayed_agent_keeps_its_cap_and_refuses_nothing_else() {
+async fn a_delayed_agent_keeps_its_cap_and_rejects_nothing_else() {
     let config = "services: {capped: {circuit_breaker: {max_concurrent: 5}}, \
                   shadow: {circuit_breaker: {enforce: 0%, failure_threshold: 1, recovery_timeout: 10ms}}}";
     let agent = Agent::alone(config);
@@ -115,7 +115,7 @@ async fn a_delayed_agent_keeps_its_cap_and_refuses_nothing_else() {
     eventually("the late grant to return", || async { (agent.service("capped").in_flight == 0).then_some(()) }).await;
     shadow.acquire().await.expect("closed").failure("connect");
     eventually("half-open", || async { (agent.service("shadow").state == State::HalfOpen).then_some(()) }).await;
-    drop(while_stopped(&agent, &shadow).await.expect("shadow mode never refuses"));
+    drop(while_stopped(&agent, &shadow).await.expect("shadow mode never rejects"));
 }
 
 /// Makes a process's first call to `payments` while the agent is stopped for `pause`. Returns whether it was allowed,
@@ -139,7 +139,7 @@ async fn first_call(agent: &Agent, pause: Duration) -> (bool, bool) {
 }
 
 #[tokio::test]
-async fn a_first_call_waits_for_a_stopped_agent_only_if_that_may_refuse_it() {
+async fn a_first_call_waits_for_a_stopped_agent_only_if_that_may_reject_it() {
     let pause = Duration::from_millis(600);
     let agent = Agent::alone("");
     agent.ctl(&["force-open", "payments"]).well();
@@ -164,7 +164,7 @@ async fn an_idle_service_is_decided_by_the_page_that_the_client_has() {
     let before = client.counters().by_page;
     assert!(service.acquire().await.is_err());
     assert_eq!(client.counters().by_page, before + 1);
-    eventually("both refusals", || async { (agent.service("payments").rejected == 2).then_some(()) }).await;
+    eventually("both rejections", || async { (agent.service("payments").rejected == 2).then_some(()) }).await;
 }
 
 #[tokio::test]

@@ -8,7 +8,7 @@ use tonic_health::ServingStatus;
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs much computation"]
-async fn lengthy_a_service_that_nobody_calls_is_known_dead_and_comes_back_by_real_calls() {
+async fn lengthy_health_check_trips_an_idle_service_and_real_calls_close_it() {
     let (web, folder) = (Web::start(), Folder::new());
     let (reporter, health) = tonic_health::server::health_reporter();
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("loopback is there");
@@ -37,8 +37,8 @@ async fn lengthy_a_service_that_nobody_calls_is_known_dead_and_comes_back_by_rea
     fs::remove_file(&file).expect("it is there");
     for service in services {
         wait_for(service, || (agent.service(service).state == State::Open).then_some(()));
-        let refused = agent.ctl(&["run", service, "--", "true"]);
-        assert!(refused.err.contains("failed health checks in a row"), "{refused:?}");
+        let rejected = agent.ctl(&["run", service, "--", "true"]);
+        assert!(rejected.err.contains("failed health checks in a row"), "{rejected:?}");
     }
 
     web.be(WebHealth::Well);

@@ -1,4 +1,4 @@
-//! Configurations through the real program: faults with their place, values with their source, keyrings.
+//! Configurations through the real program: errors with their location, values with their source, keyrings.
 
 use std::process::Command;
 
@@ -82,7 +82,7 @@ fn a_good_file_is_ok_and_shown_with_the_source_of_every_value() {
 }
 
 #[test]
-fn what_is_shown_is_a_configuration_that_says_the_same() {
+fn config_show_prints_a_valid_configuration() {
     let folder = Folder::new();
     let shown = breakerd(&["config", "show"]).well().out;
     let file = folder.write("shown.yaml", &shown);
@@ -117,7 +117,7 @@ fn every_keyring_is_another_one_and_can_be_used() {
 }
 
 #[test]
-fn a_file_may_need_what_is_given_beside_it_and_empty_variables_are_not_set() {
+fn flags_complete_a_file_and_empty_variables_count_as_unset() {
     let folder = Folder::new();
     let ring = folder.write("ring", &breakerd(&["keygen"]).well().out);
     let config = format!("gossip: {{seeds: [\"10.0.0.8:7373\"], keyring: {}}}\n", text(&ring));

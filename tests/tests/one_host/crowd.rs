@@ -32,12 +32,12 @@ async fn connection_beyond_limit_is_refused() {
     // HTTP connections need files too, and must not use up those of the socket's clients.
     let http = agent.socket().with_extension("http.sock");
     let _http: Vec<_> = (0..200).map(|_| UnixStream::connect(&http).expect("the agent serves HTTP")).collect();
-    let places = CONNECTIONS_MAX + if rustix::process::geteuid().is_root() { KEPT_FOR_ROOT } else { 0 };
-    let mut crowd: Vec<Frames> = (0..places).map(|_| agent.connect()).collect();
+    let capacity = CONNECTIONS_MAX + if rustix::process::geteuid().is_root() { KEPT_FOR_ROOT } else { 0 };
+    let mut crowd: Vec<Frames> = (0..capacity).map(|_| agent.connect()).collect();
     for client in &mut crowd {
         client.call("demo");
     }
-    assert_eq!(crowd[0].status().agent.connections, places as u64);
+    assert_eq!(crowd[0].status().agent.connections, capacity as u64);
     let one_more = Frames::try_connect(&agent.socket());
     assert!(matches!(one_more, Ok((_, Greeting::Full))), "one more is told so: {one_more:?}");
 
@@ -51,7 +51,7 @@ async fn connection_beyond_limit_is_refused() {
     let counted = crowd[0].counter("connections_refused_full");
     assert_eq!(counted, 3);
 
-    crowd.truncate(places - 1);
+    crowd.truncate(capacity - 1);
     wait_for("room for one more", || match Frames::try_connect(&agent.socket()) {
         Ok((mut client, Greeting::Welcome { .. })) => Some(client.call("demo")),
         _ => None,

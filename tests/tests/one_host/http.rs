@@ -32,8 +32,8 @@ fn a_program_without_a_library_is_guarded_like_one_with() {
         assert_eq!(ask(&agent, "/v1/report", Some(&report)).1["counted"], 1);
         assert_eq!(ask(&agent, "/v1/report", Some(&report)).0, 404, "a permit is used up");
     }
-    let (status, refused) = ask(&agent, "/v1/acquire", Some(&json!({"service": "pay/a"})));
-    assert_eq!((status, &refused["rejection"]["state"]), (200, &json!("open")));
+    let (status, rejected) = ask(&agent, "/v1/acquire", Some(&json!({"service": "pay/a"})));
+    assert_eq!((status, &rejected["rejection"]["state"]), (200, &json!("open")));
     for path in ["/v1/services/pay/a", "/v1/services/pay%2Fa"] {
         let (status, service) = ask(&agent, path, None);
         assert_eq!((status, &service["state"]), (200, &json!("open")), "{path}");
@@ -65,7 +65,7 @@ fn overdue_permits_limit_new_ones_until_they_are_reported() {
 }
 
 #[test]
-fn what_makes_no_sense_is_answered_with_what_is_wrong() {
+fn invalid_requests_get_an_error_that_names_the_problem() {
     let agent = agent(&policy("failure_threshold: 3"));
     let long = "x".repeat(70_000);
     for (path, body, status) in [

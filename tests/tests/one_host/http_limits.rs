@@ -39,7 +39,7 @@ impl Connection {
     }
 }
 
-/// An agent that refuses `payments`. Both processes may open as many files as the system allows.
+/// An agent that rejects calls to `payments`. Both processes may open as many files as the system allows.
 fn agent() -> Agent {
     let hard = getrlimit(Resource::Nofile).maximum;
     setrlimit(Resource::Nofile, Rlimit { current: hard, maximum: hard }).expect("the hard limit is allowed");
@@ -143,7 +143,7 @@ fn pipelined_and_split_requests_are_answered_in_order() {
 }
 
 #[test]
-fn an_untracked_instance_of_a_refused_service_is_refused() {
+fn an_untracked_instance_of_a_rejected_service_is_rejected() {
     let agent = agent();
     assert_eq!(Connection::sending(&agent, &QUESTION.replace("payments", "payments/new")).status(), 429);
 }

@@ -8,7 +8,7 @@ use breaker_tests::harness::{Agent, eventually, policy};
 
 /// Calls of 10 to 110 ms, all alike often: half take 60 ms or less, 95 % take 105 ms or less.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_is_timed_now_and_then_is_near_what_all_calls_take() {
+async fn sampled_latency_quantiles_are_near_the_true_ones() {
     for judged in ["off", "50%"] {
         let agent =
             Agent::alone(&policy(&format!("failure_criteria: {{slow_call_rate: {judged}, slow_call_duration: 1m}}")));
@@ -20,9 +20,9 @@ async fn what_is_timed_now_and_then_is_near_what_all_calls_take() {
         eventually("quantiles near the true ones", || async {
             let first = turns.replace(turns.get() + 1_000);
             for turn in first..turns.get() {
-                for place in 0..20 {
-                    // Every place once in a hundred calls, in an order without a pattern that the samples could follow.
-                    let ms = 10 + (turn * 20 + place) * 61 % 101;
+                for index in 0..20 {
+                    // Each duration occurs once in about 100 calls, in an order that the sampling cannot follow.
+                    let ms = 10 + (turn * 20 + index) * 61 % 101;
                     let permit = service.acquire_with(options).await.expect("it is closed");
                     permit.success_after(Duration::from_millis(ms));
                 }

@@ -58,7 +58,7 @@ fn layer_of(client: Client) -> BreakerLayer<u32, u32, &'static str> {
 }
 
 #[tokio::test]
-async fn a_layer_counts_what_passes_and_refuses_when_open() {
+async fn a_layer_counts_allowed_calls_and_rejects_when_open() {
     let agent =
         Agent::alone(&policy("failure_threshold: 3, timeout: 50ms, recovery_timeout: 1m, sliding_window: {size: 10m}"));
     let client = Client::connect_with(Connector::path(&agent.socket()), &Options::with_deadline(DEADLINE));
@@ -73,19 +73,19 @@ async fn a_layer_counts_what_passes_and_refuses_when_open() {
     assert_eq!(guarded.call(0).await, Err(CallError::Failed("connect")));
     // A batch spreads its successes among its failures, so a success before this could end their run.
     flush(&client).await;
-    let refused = eventually("a rejection", || {
+    let rejected = eventually("a rejection", || {
         let call = guarded.clone().call(7);
         async {
             match call.await {
-                Err(CallError::Rejected(refused)) => return Some(refused),
+                Err(CallError::Rejected(rejected)) => return Some(rejected),
                 passed => assert_eq!(passed, Ok(7)),
             }
             None
         }
     })
     .await;
-    assert_eq!(refused.state(), State::Open);
-    assert!(refused.retry_after().is_some_and(|wait| wait > Duration::from_secs(25)));
+    assert_eq!(rejected.state(), State::Open);
+    assert!(rejected.retry_after().is_some_and(|wait| wait > Duration::from_secs(25)));
 }
 
 /// Tested with the page and with the agent deciding.
@@ -113,10 +113,10 @@ async fn a_call_that_has_to_ask_waits_and_then_goes() {
     let mut hangs = guarded.clone();
     let hanging = tokio::spawn(async move { hangs.call(1).await });
     eventually("it to be under way", || async { (agent.service("echo").in_flight == 1).then_some(()) }).await;
-    let refused = guarded.call(2).await.expect_err("one is under way");
-    assert!(matches!(refused, CallError::Rejected(refused) if refused.is_saturated()));
+    let rejected = guarded.call(2).await.expect_err("one is under way");
+    assert!(matches!(rejected, CallError::Rejected(rejected) if rejected.is_saturated()));
     hanging.abort();
-    eventually("the place of a call that was dropped", || {
+    eventually("the slot of a call that was dropped", || {
         let mut other = guarded.clone();
         async move { other.call(2).await.ok() }
     })
@@ -146,9 +146,9 @@ async fn silent_streams_are_in_flight_once_their_method_has_responded_promptly()
     eventually("two calls in flight", || async { (agent.service("chat").in_flight == 2).then_some(()) }).await;
 }
 
-/// A service that is ready may hold a place that others wait for.
+/// A service that is ready may hold a slot that others wait for.
 #[tokio::test]
-async fn a_call_that_does_not_happen_keeps_no_place_from_others() {
+async fn unsent_call_releases_the_inner_services_slot() {
     let agent = Agent::alone("");
     let client = Client::connect_with(Connector::path(&agent.socket()), &Options::with_deadline(DEADLINE));
     let layer = BreakerLayer::new(
@@ -159,23 +159,23 @@ async fn a_call_that_does_not_happen_keeps_no_place_from_others() {
     let guarded = layer.layer(ConcurrencyLimit::new(Echo, 1));
     let (mut first, mut second) = (guarded.clone(), guarded);
     agent.ctl(&["force-open", "dead"]).well();
-    // Refused by the agent, by its page, and for want of a caller who waits.
+    // The calls are rejected by the agent, then by its page, and the last one misses its caller's deadline.
     let patience = Patience::new("calls that the page decides");
     while client.counters().by_page < 10 {
         patience.check();
         let own = timeout(DEADLINE, async { first.ready().await.expect("it is").call(7).await });
-        assert!(matches!(own.await.expect("nobody has the place"), Err(CallError::Rejected(_))));
+        assert!(matches!(own.await.expect("nobody has the slot"), Err(CallError::Rejected(_))));
         let other = timeout(DEADLINE, async { second.ready().await.expect("it is").call(8).await });
-        assert_eq!(other.await.expect("nobody has the place"), Ok(8));
+        assert_eq!(other.await.expect("nobody has the slot"), Ok(8));
     }
     let late = deadline::within(Duration::ZERO, async { first.ready().await.expect("it is").call(8).await });
-    assert_eq!(timeout(DEADLINE, late).await.expect("nobody has the place"), Err(CallError::Timeout(Duration::ZERO)));
-    assert_eq!(timeout(DEADLINE, second.ready()).await.expect("nobody has the place").map(drop), Ok(()));
+    assert_eq!(timeout(DEADLINE, late).await.expect("nobody has the slot"), Err(CallError::Timeout(Duration::ZERO)));
+    assert_eq!(timeout(DEADLINE, second.ready()).await.expect("nobody has the slot").map(drop), Ok(()));
 }
 
 /// A share is drawn once: not by the page and then by the agent, and not anew when the agent has to be asked.
 #[test]
-fn of_calls_refused_by_half_exactly_half_go_however_they_are_made() {
+fn half_enforcement_allows_exactly_half_of_the_calls_however_they_are_made() {
     let agent = Agent::alone(&policy("max_concurrent: 1000, enforce: 50%"));
     agent.ctl(&["force-open", "echo"]).well();
     let connector = || Connector::path(&agent.socket());

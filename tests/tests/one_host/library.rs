@@ -34,7 +34,7 @@ async fn call(client: &Client, ends: Result<u32, &'static str>) -> Result<u32, C
 }
 
 #[tokio::test]
-async fn calls_are_counted_as_they_end_and_refused_when_open() {
+async fn calls_are_counted_as_they_end_and_rejected_when_open() {
     let agent = Agent::alone(&policy("failure_threshold: 3, recovery_timeout: 1m, timeout: 50ms"));
     let client = client(&agent);
     assert_eq!(call(&client, Ok(42)).await, Ok(42));
@@ -49,16 +49,16 @@ async fn calls_are_counted_as_they_end_and_refused_when_open() {
     assert_eq!((window.failed, window.timeouts, window.consecutive_failures), (2, 1, 2), "{window:?}");
 
     assert!(call(&client, Err("http_503")).await.is_err());
-    let refused = eventually("the breaker to open", || async {
+    let rejected = eventually("the breaker to open", || async {
         match call(&client, Ok(1)).await {
             Err(CallError::Rejected(rejected)) => Some(rejected),
             _ => None,
         }
     });
-    let refused = refused.await;
-    let why = refused.rejection().expect("the agent itself refused");
+    let rejected = rejected.await;
+    let why = rejected.rejection().expect("the agent itself rejected it");
     assert_eq!((why.state, why.reason.code.as_str()), (State::Open, "consecutive_failures"));
-    assert!(refused.retry_after().is_some_and(|wait| wait <= Duration::from_secs(60)));
+    assert!(rejected.retry_after().is_some_and(|wait| wait <= Duration::from_secs(60)));
     assert!(client.counters().rejected >= 1 && client.counters().unguarded == 0, "{:?}", client.counters());
 }
 

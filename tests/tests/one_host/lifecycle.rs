@@ -63,7 +63,7 @@ fn a_socket_whose_file_was_removed_is_there_again_and_open_connections_stay() {
 }
 
 #[test]
-fn what_is_in_the_way_and_no_socket_is_left_alone() {
+fn other_file_at_the_socket_path_is_left_alone() {
     let plan = Plan::new("alone", "").flags(&["--gossip-listen", "off"]);
     fs::write(plan.socket(), "somebody's file").expect("the directory is ours");
     let ended = Ended::of(&mut plan.command());
@@ -134,7 +134,7 @@ fn a_signal_ends_it_well_whoever_is_connected() -> [Timing; 2] {
 
 /// Four clients ask as fast as they can when the signal comes. What is answered must be whole, right and in order, and
 /// the end must come between two answers; what was never read may stay unanswered.
-fn what_is_in_flight_at_the_end_is_answered_whole() -> [Timing; 1] {
+fn requests_in_flight_at_shutdown_get_complete_answers() -> [Timing; 1] {
     let mut agent = Agent::alone(&policy("failure_threshold: off"));
     let answered: Arc<[AtomicU32; 4]> = Arc::default();
     let askers: Vec<_> = (0..4)
@@ -240,4 +240,4 @@ fn every_flag_can_be_a_variable_and_the_flag_goes_first() {
 }
 
 timed!(lengthy: an_agent_whose_log_nobody_takes_goes_on_and_can_be_stopped);
-timed!(a_signal_ends_it_well_whoever_is_connected, what_is_in_flight_at_the_end_is_answered_whole);
+timed!(a_signal_ends_it_well_whoever_is_connected, requests_in_flight_at_shutdown_get_complete_answers);

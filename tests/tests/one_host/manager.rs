@@ -80,7 +80,7 @@ fn the_http_socket_copies_the_inherited_owner_or_the_agent_warns() {
 }
 
 #[test]
-fn a_manager_gives_the_socket_and_hears_that_the_agent_is_ready_alive_and_stops() {
+fn service_manager_passes_the_socket_and_gets_ready_watchdog_and_stopping() {
     let folder = Folder::new();
     let (socket, notices) = (folder.join("agent.sock"), folder.join("notify"));
     let manager = UnixDatagram::bind(&notices).expect("the path is free");

@@ -1,4 +1,4 @@
-//! Openings, overrides, windows and history survive a restart, and a damaged state file does no harm.
+//! Trips, overrides, windows and history survive a restart, and a damaged state file does no harm.
 
 use std::fs;
 use std::time::Duration;
@@ -46,7 +46,7 @@ fn a_restart_forgets_nothing() {
     assert_eq!((dead.state, dead.granted), (State::Open, 5));
     assert!(dead.reason.expect("why").text.contains("5 failures in a row"));
     assert!(dead.retry_after_ms.is_some_and(|ms| (500_000..600_000).contains(&ms)), "{:?}", dead.retry_after_ms);
-    assert_eq!(agent.ctl(&["run", "dead", "--", "true"]).code, 75, "it is refused as before");
+    assert_eq!(agent.ctl(&["run", "dead", "--", "true"]).code, 75, "it is rejected as before");
     let held = agent.service("held").operator.expect("an operator spoke");
     assert!(held.reason.as_deref() == Some("deploy") && held.ends_in_ms.is_some_and(|ms| ms > 3_000_000), "{held:?}");
     assert_eq!(agent.service("shaky").window.failed, 4);
@@ -62,7 +62,7 @@ fn a_restart_forgets_nothing() {
 }
 
 #[test]
-fn what_held_is_over_if_it_ended_while_the_agent_was_away() {
+fn override_and_open_time_expire_while_the_agent_is_stopped() {
     let mut agent =
         Agent::alone(&policy("failure_threshold: 2, recovery_timeout: 300ms, success_threshold: 1, ramp: off"));
     for _ in 0..2 {

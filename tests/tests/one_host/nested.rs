@@ -277,8 +277,8 @@ fn blocking_calls_nest() {
         assert_eq!(service.call(three_deep, classify).is_ok(), result.is_ok());
     }
     let in_a_thread = || {
-        let switches = EnclosingGuards::current();
-        let inner = || switches.run(|| service.call(|| Err::<(), ()>(()), classify));
+        let guards = EnclosingGuards::current();
+        let inner = || guards.run(|| service.call(|| Err::<(), ()>(()), classify));
         std::thread::scope(|threads| threads.spawn(inner).join().expect("no panic"))
     };
     service.call(in_a_thread, classify).expect_err("it fails");

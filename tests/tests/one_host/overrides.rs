@@ -22,7 +22,7 @@ fn json_command_is_applied_only_if_all_its_fields_are_known() {
 }
 
 #[test]
-fn forced_open_refuses_says_why_and_ends_in_half_open() {
+fn forced_open_rejects_says_why_and_ends_in_half_open() {
     let agent = Agent::alone(&policy("recovery_timeout: 1m"));
     agent.ctl(&["force-open", "demo", "--for", "5s", "--reason", "deploy of shop"]).well();
     let held = agent.service("demo");
@@ -30,10 +30,10 @@ fn forced_open_refuses_says_why_and_ends_in_half_open() {
     assert_eq!((held.state, operator.reason.as_deref()), (State::ForcedOpen, Some("deploy of shop")));
     assert_eq!(operator.uid, rustix::process::geteuid().as_raw());
     assert!(operator.ends_in_ms.is_some_and(|ms| (1..=5_000).contains(&ms)), "{operator:?}");
-    let refused = agent.ctl(&["check", "demo"]);
-    assert_eq!(refused.code, 10);
+    let rejected = agent.ctl(&["check", "demo"]);
+    assert_eq!(rejected.code, 10);
     let why = format!("set by an operator (uid {}: deploy of shop)", operator.uid);
-    assert!(refused.out.starts_with(&format!("rejected: demo is forced-open: {why}; retry after")), "{refused:?}");
+    assert!(rejected.out.starts_with(&format!("rejected: demo is forced-open: {why}; retry after")), "{rejected:?}");
     assert_eq!(agent.ctl(&["run", "demo", "--", "true"]).code, 75);
     assert!(agent.ctl(&["status", "demo"]).well().out.contains("deploy of shop"));
 
@@ -75,11 +75,11 @@ fn a_disabled_path_lets_all_through_though_its_parent_is_open() {
     assert_eq!(agent.ctl(&["check", "shop/refunds"]).code, 0);
     assert_eq!(agent.ctl(&["run", "shop/refunds", "--", "false"]).code, 1);
     agent.ctl(&["force-open", "shop"]).well();
-    assert_eq!(agent.ctl(&["run", "shop/refunds", "--", "true"]).code, 75, "an operator refuses all below");
+    assert_eq!(agent.ctl(&["run", "shop/refunds", "--", "true"]).code, 75, "the override rejects all paths below it");
 }
 
 #[test]
-fn metrics_only_records_and_never_refuses() {
+fn metrics_only_records_and_never_rejects() {
     let agent = Agent::alone(&policy("failure_threshold: 2"));
     agent.ctl(&["metrics-only", "demo", "--for", "1h"]).well();
     for _ in 0..5 {
@@ -105,7 +105,7 @@ fn force_close_and_reset_close_and_only_reset_forgets_the_backoff() {
     assert_eq!(open_for(), 60);
     agent.ctl(&["force-close", "demo"]).well();
     assert_eq!(agent.ctl(&["check", "demo"]).code, 0);
-    assert_eq!(open_for(), 120, "the second opening in a row");
+    assert_eq!(open_for(), 120, "the second trip in a row");
     agent.ctl(&["reset", "demo"]).well();
     assert_eq!(open_for(), 60);
 }

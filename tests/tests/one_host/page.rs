@@ -55,7 +55,7 @@ async fn calls_go_without_a_question_and_every_one_is_counted() {
 
 /// As a program does that ends right after a call.
 #[tokio::test]
-async fn what_is_flushed_is_told() {
+async fn flush_delivers_all_outcomes() {
     let agent = Agent::alone(&policy(LONG_WINDOW));
     let client = client(&agent);
     let service = client.service("payments");
@@ -78,7 +78,7 @@ async fn what_is_flushed_is_told() {
 
 /// A program that ends stops its runtime before the client's own task has had another turn.
 #[test]
-fn what_was_reported_before_the_runtime_ends_is_told() {
+fn outcomes_reported_before_the_runtime_ends_are_delivered() {
     let agent = Agent::alone(&policy(LONG_WINDOW));
     for (round, flavor) in
         [Builder::new_current_thread, Builder::new_multi_thread].into_iter().cycle().take(10).enumerate()
@@ -115,19 +115,19 @@ async fn failures_open_it_for_every_client_of_the_host_at_once() {
     for _ in 0..3 {
         service.acquire().await.expect("allowed").failure("http_503");
     }
-    let refused = eventually("the other to be refused", || async { watched.acquire().await.err() }).await;
-    assert_eq!((refused.state(), refused.evidence(), refused.rejection()), (State::Open, Evidence::Own, None));
-    let wait = refused.retry_after().expect("a matter of time");
+    let rejected = eventually("the other to be rejected", || async { watched.acquire().await.err() }).await;
+    assert_eq!((rejected.state(), rejected.evidence(), rejected.rejection()), (State::Open, Evidence::Own, None));
+    let wait = rejected.retry_after().expect("a matter of time");
     assert!(wait > Duration::from_secs(25) && wait <= Duration::from_secs(60), "{wait:?}");
     // The page has no room for a reason, so the client has asked once.
     eventually("the reason", || async {
-        let refused = watched.acquire().await.expect_err("it is open");
-        refused.to_string().contains("payments are rejected: 3 failures in a row").then_some(())
+        let rejected = watched.acquire().await.expect_err("it is open");
+        rejected.to_string().contains("payments are rejected: 3 failures in a row").then_some(())
     })
     .await;
-    let rejected = agent.service("payments").rejected;
+    let before = agent.service("payments").rejected;
     assert!(service.acquire().await.is_err());
-    eventually("refusals to be told", || async { (agent.service("payments").rejected > rejected).then_some(()) }).await;
+    eventually("rejections to be told", || async { (agent.service("payments").rejected > before).then_some(()) }).await;
 }
 
 /// An override takes effect at once, and one on a parent applies to its children.
@@ -138,8 +138,8 @@ async fn an_operator_is_obeyed_by_those_who_do_not_ask() {
     let service = client.service("payments/10.0.0.5:8080");
     by_page(&client, &service).await;
     agent.ctl(&["force-open", "payments", "--for", "10m"]).well();
-    let refused = eventually("a refusal", || async { service.acquire().await.err() }).await;
-    assert_eq!((refused.state(), refused.evidence()), (State::ForcedOpen, Evidence::Operator));
+    let rejected = eventually("a rejection", || async { service.acquire().await.err() }).await;
+    assert_eq!((rejected.state(), rejected.evidence()), (State::ForcedOpen, Evidence::Operator));
     agent.ctl(&["force-close", "payments"]).well();
     eventually("calls to go again", || async { service.acquire().await.ok().map(drop) }).await;
 }
@@ -204,7 +204,7 @@ async fn an_agent_killed_in_the_middle_of_a_million_calls_costs_none_of_them() -
                 let (mut calls, mut slowest) = (0_u64, Duration::ZERO);
                 while !stop.load(Ordering::Relaxed) || calls < 500_000 {
                     let asked = Instant::now();
-                    service.acquire().await.expect("no call is refused").success();
+                    service.acquire().await.expect("no call is rejected").success();
                     slowest = slowest.max(asked.elapsed());
                     calls += 1;
                     if calls.is_multiple_of(1_024) {
@@ -313,7 +313,7 @@ async fn calls_that_have_not_ended_are_known_to_the_agent() {
 }
 
 #[tokio::test]
-async fn what_says_nothing_is_not_told() {
+async fn dropped_ignored_and_cancelled_calls_do_not_reach_the_window() {
     let agent = Agent::alone("");
     let client = client(&agent);
     let service = client.service("payments");
@@ -399,8 +399,8 @@ fn a_page_that_nobody_watches_does_not_decide() {
     let client = watching.block_on(async { client(&agent) });
     watching.block_on(by_page(&client, &client.service("payments")));
     agent.ctl(&["force-open", "payments"]).well();
-    let refused = || async { client.acquire("payments").await.err().map(drop) };
-    watching.block_on(eventually("a refusal", refused));
+    let rejected = || async { client.acquire("payments").await.err().map(drop) };
+    watching.block_on(eventually("a rejection", rejected));
     drop(watching);
     agent.kill();
     let other = tokio::runtime::Runtime::new().expect("a runtime starts");

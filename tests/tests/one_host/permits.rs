@@ -35,10 +35,10 @@ fn killed_client_releases_its_permit() -> [Timing; 1] {
     let mut holds = holds.stdin(Stdio::piped()).stdout(Stdio::null()).spawn().expect("it starts");
     let input = holds.stdin.take();
     wait_for("the call", || (agent.service("reports").in_flight == 1).then_some(()));
-    assert_eq!(agent.ctl(&["run", "reports", "--", "true"]).code, 75, "there is one place");
+    assert_eq!(agent.ctl(&["run", "reports", "--", "true"]).code, 75, "there is one slot");
     holds.kill().expect("it runs");
     let killed = Instant::now();
-    wait_for("the place", || (agent.service("reports").in_flight == 0).then_some(()));
+    wait_for("the slot", || (agent.service("reports").in_flight == 0).then_some(()));
     let took = killed.elapsed();
     agent.ctl(&["run", "reports", "--", "true"]).well();
     holds.wait().expect("it was ours");
@@ -48,7 +48,7 @@ fn killed_client_releases_its_permit() -> [Timing; 1] {
 
 /// The service never answered anybody, and this caller has waited long enough to say so.
 #[test]
-fn a_client_killed_in_a_call_that_was_out_for_long_has_met_a_timeout() {
+fn client_killed_during_a_long_call_counts_as_a_timeout() {
     let agent = Agent::alone("{}");
     let mut hangs = agent.ctl_command(&["run", "reports", "--", "cat"]);
     let mut hangs = hangs.stdin(Stdio::piped()).stdout(Stdio::null()).spawn().expect("it starts");
@@ -87,10 +87,10 @@ fn good_probes_that_take_longer_than_the_lease_bring_the_service_back() {
 }
 
 #[test]
-fn a_lease_that_runs_out_counts_nowhere_in_closed_and_its_permit_is_no_more() {
+fn expired_lease_in_closed_counts_nothing_and_invalidates_its_permit() {
     let agent = Agent::alone(&policy("half_open: {permit_lease: 300ms}"));
     let permit = check(&agent);
-    // In Closed nothing waits for it: the places of such permits are looked at as others are granted.
+    // A closed breaker sets no timer for a lease. Expired permits are found when other permits are granted.
     let mut other = agent.connect();
     wait_for("the end of the lease", || {
         other.call("other");

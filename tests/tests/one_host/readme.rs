@@ -115,7 +115,7 @@ fn packages() -> Vec<Value> {
 }
 
 #[test]
-fn what_the_readme_installs_is_there() {
+fn packages_that_the_readme_installs_exist() {
     let (readme, packages) = (readme(), packages());
     let package = |name: &str| packages.iter().find(|package| package["name"] == name).expect(name);
     let commands = readme.split("cargo install --locked --path ").skip(1);

@@ -35,7 +35,7 @@ fn a_new_limit_holds_at_once_and_counts_what_was_before() {
 }
 
 #[test]
-fn what_is_wrong_changes_nothing_and_is_said() {
+fn invalid_reload_changes_nothing_and_reports_its_errors() {
     let agent = Agent::alone(&policy("failure_threshold: 2"));
     write(&agent, "circuit_breaker: {failure_treshold: 1}\nnodes: {}");
     let ended = agent.ctl(&["reload"]);

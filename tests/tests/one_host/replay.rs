@@ -102,8 +102,8 @@ fn every_line_says_everything_in_order_and_only_an_ask_has_an_answer() {
     let keys =
         ["at_ms", "op", "allowed", "state", "total", "failed", "slow", "failure_rate_pct", "retry_after_ms", "reason"];
     for (line, text) in printed(&ended).iter().zip(ended.out.lines()) {
-        let places: Vec<_> = keys.iter().map(|key| text.find(&format!("\"{key}\":"))).collect();
-        assert!(places.iter().all(Option::is_some) && places.is_sorted(), "{text}");
+        let positions: Vec<_> = keys.iter().map(|key| text.find(&format!("\"{key}\":"))).collect();
+        assert!(positions.iter().all(Option::is_some) && positions.is_sorted(), "{text}");
         assert_eq!(line.as_object().map(serde_json::Map::len), Some(keys.len()), "{text}");
     }
     let lines = printed(&ended);

@@ -89,8 +89,8 @@ async fn every_form_of_call_continues_up_to_the_bound() {
 async fn work_that_outlives_its_request_leaves_the_scope() {
     let agent = tripped(FEW);
     let client = connect(&agent);
-    let (_probe, switches) = request::scope(async { (begin(&client).await, EnclosingGuards::current()) }).await;
-    assert!(!switches.around(is_allowed(client)).await);
+    let (_probe, guards) = request::scope(async { (begin(&client).await, EnclosingGuards::current()) }).await;
+    assert!(!guards.around(is_allowed(client)).await);
 }
 
 #[tokio::test]

@@ -210,7 +210,7 @@ fn a_misspelt_name_is_answered_with_the_near_ones() {
 }
 
 #[test]
-fn a_refusal_names_the_level_that_refuses() {
+fn a_rejection_names_the_level_that_rejects() {
     let agent = Agent::alone("");
     agent.ctl(&["check", "shop/refunds"]).well();
     agent.ctl(&["force-open", "shop", "--reason", "stocktaking"]).well();

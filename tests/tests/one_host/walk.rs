@@ -17,12 +17,12 @@ fn ten_failures_in_a_row_open_the_breaker_and_three_successes_close_it_again() {
         assert_eq!(agent.ctl(&["run", "demo", "--", "false"]).code, 1, "the command's own status");
     }
 
-    let refused = agent.ctl(&["check", "demo"]);
-    assert_eq!(refused.code, 10, "{refused:?}");
-    assert!(refused.out.starts_with("rejected: demo is open: 10 failures in a row"), "{refused:?}");
-    assert!(refused.out.contains("retry after"), "{refused:?}");
-    let refused = agent.ctl(&["run", "demo", "--", "echo", "ran"]);
-    assert_eq!((refused.code, refused.out.as_str()), (75, ""), "{refused:?}");
+    let rejected = agent.ctl(&["check", "demo"]);
+    assert_eq!(rejected.code, 10, "{rejected:?}");
+    assert!(rejected.out.starts_with("rejected: demo is open: 10 failures in a row"), "{rejected:?}");
+    assert!(rejected.out.contains("retry after"), "{rejected:?}");
+    let rejected = agent.ctl(&["run", "demo", "--", "echo", "ran"]);
+    assert_eq!((rejected.code, rejected.out.as_str()), (75, ""), "{rejected:?}");
     let fallback = agent.ctl(&["run", "demo", "--fallback", "echo cached; exit 4", "--", "echo", "ran"]);
     assert_eq!((fallback.code, fallback.out.as_str()), (4, "cached\n"), "{fallback:?}");
     let shown = agent.ctl(&["status"]).well().out;
@@ -38,7 +38,7 @@ fn ten_failures_in_a_row_open_the_breaker_and_three_successes_close_it_again() {
     assert_eq!((closed.granted, closed.rejected), (13, 3), "{closed:?}");
 }
 
-fn a_real_service_that_dies_and_comes_back_is_called_no_more_than_it_should_be() -> [Timing; 1] {
+fn real_service_gets_no_excess_calls_during_outage_and_recovery() -> [Timing; 1] {
     let agent = Agent::alone(&policy("failure_threshold: 4, recovery_timeout: 5s, success_threshold: 2, ramp: off"));
     let mut web = Web::start();
     assert_eq!(agent.call("shop", &web).well().out, "well\n");
@@ -58,7 +58,7 @@ fn a_real_service_that_dies_and_comes_back_is_called_no_more_than_it_should_be()
     web.be(WebHealth::Well);
     web.start_again();
     assert_eq!(agent.call("shop", &web).code, 75, "the service is well, and nobody knows yet");
-    assert_eq!(web.requests(), 3, "a refused call does not happen");
+    assert_eq!(web.requests(), 3, "a rejected call does not happen");
     let returned = Instant::now();
     wait_for("the end of Open", || (agent.call("shop", &web).code == 0).then_some(()));
     let took = returned.elapsed();
@@ -87,10 +87,10 @@ fn a_path_counts_for_itself_and_for_what_is_above_it() {
     for instance in ["10.0.0.5:80", "10.0.0.6:80", "10.0.0.7:80"] {
         assert_eq!(agent.ctl(&["run", &format!("shop/{instance}"), "--", "false"]).code, 1);
     }
-    let refused = agent.ctl(&["check", "shop/10.0.0.8:80"]);
-    assert_eq!(refused.code, 10, "{refused:?}");
-    assert!(refused.out.starts_with("rejected: parent shop is open"), "{refused:?}");
+    let rejected = agent.ctl(&["check", "shop/10.0.0.8:80"]);
+    assert_eq!(rejected.code, 10, "{rejected:?}");
+    assert!(rejected.out.starts_with("rejected: parent shop is open"), "{rejected:?}");
     assert_eq!(agent.service("shop/10.0.0.5:80").state, State::Closed);
 }
 
-timed!(a_real_service_that_dies_and_comes_back_is_called_no_more_than_it_should_be);
+timed!(real_service_gets_no_excess_calls_during_outage_and_recovery);

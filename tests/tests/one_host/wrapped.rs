@@ -36,7 +36,7 @@ async fn open(client: &Client, path: &str) {
 }
 
 #[tokio::test]
-async fn each_kind_of_fallback_stands_in_for_a_refused_call() {
+async fn each_kind_of_fallback_answers_a_rejected_call() {
     let agent = Agent::alone(&policy("failure_threshold: 2, recovery_timeout: 1h"));
     let client = client(&agent);
     let prices = client.service("prices");
@@ -47,7 +47,7 @@ async fn each_kind_of_fallback_stands_in_for_a_refused_call() {
     assert_eq!(one.call("eur", |_| async { Ok::<_, &str>(43) }, classify).await, Ok(Answer::Fresh(43)));
     open(&client, "prices").await;
 
-    let never = |_: &Service| async { Err::<u32, _>("it is refused") };
+    let never = |_: &Service| async { Err::<u32, _>("it is rejected") };
     assert!(matches!(cached.call("eur", never, classify).await, Ok(Answer::Cached(42, age)) if age < DEADLINE));
     assert!(matches!(cached.call("usd", never, classify).await, Err(CallError::Rejected(_))), "another question");
     assert_eq!(cached.count(FallbackKind::Cached), FallbackCount { tried: 2, succeeded: 1 });
@@ -113,32 +113,32 @@ async fn the_configuration_names_the_fallback_of_a_service() {
 }
 
 #[tokio::test]
-async fn one_call_too_many_is_refused_here_and_on_the_host_and_counts_nowhere() {
+async fn excess_call_is_rejected_by_bulkhead_or_host_limit_and_not_counted() {
     let agent = Agent::alone(&policy("max_concurrent: 2"));
     let (one, other) = (client(&agent), client(&agent));
     let (mine, theirs) = (one.service("reports/daily"), other.service("reports/weekly"));
     let held = (mine.acquire().await.expect("the first"), theirs.acquire().await.expect("the second"));
-    let refused = mine.acquire().await.expect_err("the third on this host");
-    assert!(refused.is_saturated() && refused.state() == State::Closed, "{refused}");
+    let rejected = mine.acquire().await.expect_err("the third on this host");
+    assert!(rejected.is_saturated() && rejected.state() == State::Closed, "{rejected}");
     let patient = AcquireOptions { wait: DEADLINE, ..AcquireOptions::default() };
     let (waits, ()) = tokio::join!(mine.acquire_with(patient), async {
         eventually("it to wait", || async { (agent.service("reports/daily").rejected > 2).then_some(()) }).await;
         held.1.success();
     });
-    let held = (held.0, waits.expect("a place came free in time"));
+    let held = (held.0, waits.expect("a slot came free in time"));
     drop(held.1);
     drop(other);
-    eventually("the place of a client that is gone", || async { mine.acquire().await.ok().map(drop) }).await;
+    eventually("the slot of a client that is gone", || async { mine.acquire().await.ok().map(drop) }).await;
     held.0.success();
 
     let narrow = one.service("mail").bulkhead(1, Duration::from_millis(20));
     let first = narrow.acquire().await.expect("the only one");
     let began = Instant::now();
-    let refused = narrow.acquire().await.expect_err("no place");
-    assert!(refused.is_saturated() && began.elapsed() >= Duration::from_millis(20), "{refused}");
+    let rejected = narrow.acquire().await.expect_err("no slot");
+    assert!(rejected.is_saturated() && began.elapsed() >= Duration::from_millis(20), "{rejected}");
     first.permit.success();
     let (waits, frees) = tokio::join!(narrow.acquire(), async { drop(first.place) });
-    waits.expect("a place came free in time");
+    waits.expect("a slot came free in time");
     let () = frees;
     eventually("the outcome", || async { (agent.service("mail").window.total == 1).then_some(()) }).await;
     assert_eq!(agent.service("reports/daily").window.failed, 0);
@@ -169,7 +169,7 @@ async fn a_call_is_tried_again_while_that_helps_and_the_budget_lasts() {
 
 /// A calls B, and B calls C, which is dead. Each gives a call half a second.
 #[tokio::test]
-async fn who_waits_for_a_dead_service_is_not_taken_for_dead_itself() {
+async fn service_waiting_for_a_dead_dependency_does_not_trip() {
     let agent = Agent::alone(&policy("failure_threshold: 3, timeout: 500ms, recovery_timeout: 1h"));
     let client = client(&agent);
     let (b, c) = (client.service("b"), client.service("c"));
@@ -202,14 +202,14 @@ fn threads_without_tokio_are_guarded_too() {
     });
     assert!(client.client().counters().by_page > 2_000, "{:?}", client.client().counters());
     let patience = Patience::new("a rejection");
-    let refused = loop {
+    let rejected = loop {
         patience.check();
         match service.call(|| Err::<(), _>("connect"), classify) {
-            Err(CallError::Rejected(refused)) => break refused,
+            Err(CallError::Rejected(rejected)) => break rejected,
             other => assert_eq!(other, Err(CallError::Failed("connect"))),
         }
     };
-    assert_eq!(refused.state(), State::Open);
+    assert_eq!(rejected.state(), State::Open);
 }
 
 #[tokio::test]
@@ -238,7 +238,7 @@ async fn without_an_agent_a_client_does_as_it_was_told() {
     unguarded.await;
     eventually("the loss to be known", || async { last.acquire("well").await.ok().map(drop) }).await;
     assert!(last.acquire("dead").await.is_err(), "as it was");
-    eventually("calls to be refused", || async { closed.acquire("well").await.err() }).await;
+    eventually("calls to be rejected", || async { closed.acquire("well").await.err() }).await;
 }
 
 #[tokio::test]
@@ -284,7 +284,7 @@ async fn a_bad_answer_is_neither_kept_nor_left_at_that() {
 
 /// A card that is declined is not to be charged elsewhere; and another provider that is ill has no answer.
 #[tokio::test]
-async fn only_what_fails_by_the_callers_own_word_is_asked_for_elsewhere_and_its_answers_are_judged_too() {
+async fn alternative_is_called_only_after_a_failure_and_is_classified_too() {
     let agent = Agent::alone("");
     let judge = |ended: &Result<u32, &'static str>| match ended {
         Ok(503) => CallReport::failure("http_503"),

@@ -24,7 +24,7 @@ fn granted_of(fixture: &mut Fixture, asks: usize) -> usize {
 // The last probe ended with an ignored error, was cancelled, or was blocked by a later rule, and its permit was never
 // given back: resilience4j#544, Sentinel#1638, sentinel-golang#196, Polly#1979, opossum#276.
 #[test]
-fn f01_a_probe_that_is_ignored_cancelled_or_lost_leaves_its_permit_to_the_next() {
+fn f01_ignored_cancelled_or_lost_probe_frees_its_permit() {
     let mut fixture = in_half_open(probed(Verdict::Successes(1)));
     for outcome in [Ignored, Cancelled, Ignored] {
         let permit = fixture.permit(S);
@@ -39,7 +39,7 @@ fn f01_a_probe_that_is_ignored_cancelled_or_lost_leaves_its_permit_to_the_next()
 }
 
 #[test]
-fn f01_a_probe_that_another_rule_refuses_never_takes_the_permit() {
+fn f01_a_probe_that_another_rule_rejects_never_takes_the_permit() {
     let mut fixture = Fixture::new(probed(Verdict::Successes(1)));
     fixture.open(S).half_open(S).operate("payments/a", Action::ForceOpen(local_override(None)));
     for _ in 0..10 {
@@ -64,7 +64,7 @@ fn f02_a_probe_that_never_answers_ends_with_its_lease() {
 
 // This probe's caller is still connected, and the answer may come at any time.
 #[test]
-fn f02_a_probe_whose_caller_still_waits_makes_room_for_another_and_half_open_ends_in_time() {
+fn f02_overdue_probe_makes_room_and_half_open_ends_in_time() {
     for verdict in [Verdict::Successes(2), Verdict::Permits(2)] {
         let mut fixture = in_half_open(probed(verdict));
         assert_eq!(granted_of(&mut fixture, 100), 2);
@@ -77,12 +77,16 @@ fn f02_a_probe_whose_caller_still_waits_makes_room_for_another_and_half_open_end
 }
 
 #[test]
-fn f02_the_last_of_a_thousand_outcomes_may_stay_out() {
+fn f02_one_unreported_probe_of_a_thousand_does_not_prevent_closing() {
     let mut fixture = in_half_open(probed(Verdict::Permits(1_000)));
     fixture.detached(S);
     fixture.calls(S, Success, 999);
     assert_eq!(fixture.state(S), StateKind::HalfOpen);
-    assert_eq!(fixture.at_ms(30_000).advance().state(S), StateKind::Closed, "1 failure of 1,000 is no reason to stay");
+    assert_eq!(
+        fixture.at_ms(30_000).advance().state(S),
+        StateKind::Closed,
+        "1 failure of 1,000 does not keep it half-open"
+    );
 }
 
 // HalfOpen waited for more outcomes than there were calls: resilience4j#2028, #2289 and #903.
@@ -162,7 +166,7 @@ fn f06_late_outcomes_of_closed_decide_nothing_in_half_open() {
 
 // The success of one probe erased the failure of another, and the backoff with it: ldbc#731.
 #[test]
-fn f07_a_success_after_the_failure_of_another_probe_neither_closes_nor_resets_the_backoff() {
+fn f07_success_after_a_failed_probe_neither_closes_nor_resets_backoff() {
     let mut policy = probed(Verdict::Successes(2));
     policy.backoff = BackoffPlan { multiplier_milli: 2_000, max: Duration::from_secs(60), jitter: Jitter::None };
     let mut fixture = Fixture::new(policy);

@@ -1,9 +1,8 @@
-//! F21 and F22: too much is refused at once.
+//! Too many services are rejected at once (failure modes F21 and F22).
 //!
-//! Both were reported of proxies that eject hosts from a set. How much of what a host uses may be refused on reports
-//! from its peers is a matter of the cluster's judgement and is capped there; by its own calls a host may find
-//! everything failing, and then refuses everything. The registry must ensure that one refusal is never the cause of
-//! another.
+//! Both were reported of proxies that eject hosts from a set. The cluster's judgement decides, and caps, how many of a
+//! host's services may be rejected on peer reports. By its own calls a host may find every service failing, and then
+//! rejects calls to all of them. The registry must ensure that one rejection is never the cause of another.
 
 use breaker_core::breaker::state::{Action, StateKind};
 use breaker_core::outcome::Outcome::{Failure, Success};
@@ -56,7 +55,7 @@ fn f22_a_full_registry_lets_calls_through_and_forgets_nothing_that_is_held_shut(
 }
 
 #[test]
-fn f22_a_full_registry_still_refuses_what_an_ancestor_refuses() {
+fn f22_full_registry_still_applies_an_ancestors_rejection() {
     let mut fixture = Fixture::with(Policy::default(), Settings { services_max: 1, ..settings() });
     fixture.operate("payments", Action::ForceOpen(crate::support::local_override(None)));
     assert_eq!(fixture.rejected("payments/a").state, StateKind::ForcedOpen);

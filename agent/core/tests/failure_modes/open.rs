@@ -33,9 +33,10 @@ fn reopen(fixture: &mut Fixture) -> u128 {
     wait.as_millis()
 }
 
-// State and time of opening were two variables, and a race left it open for ever: Hystrix#1633 and #1723.
+// The state and the time of the trip were two variables, and a race left the breaker open for ever: Hystrix#1633 and
+// #1723.
 #[test]
-fn f08_whatever_led_to_open_it_has_an_end_and_a_probe_goes_at_it() {
+fn f08_open_always_ends_with_a_probe_whatever_its_cause() {
     let mut policy = probed(Verdict::Successes(2));
     policy.backoff.jitter = Jitter::Equal;
     let mut fixture = Fixture::new(policy);
@@ -114,7 +115,7 @@ fn f23_the_backoff_is_capped_and_begins_to_fall_at_once() {
 }
 
 #[test]
-fn f23_a_long_healthy_time_takes_it_back_to_the_first_step_and_not_below() {
+fn f23_long_healthy_period_resets_backoff_to_its_first_step() {
     let mut fixture = Fixture::new(doubling(8));
     fixture.calls(S, Failure, 3).at_ms(1_000);
     reopen(&mut fixture);

@@ -118,10 +118,10 @@ fn f18_failures_with_successes_between_them_are_not_consecutive() {
     assert_eq!(fixture.state(S), StateKind::Open);
 }
 
-// The breaker's own refusals, or those of other limits, were counted as failures of the service: envoy#25487,
+// The breaker's own rejections, or those of other limits, were counted as failures of the service: envoy#25487,
 // semian#227, opossum#45. There is no outcome to report for them; what the client did not send is `cancelled`.
 #[test]
-fn f19_our_own_refusals_never_reach_a_window() {
+fn f19_our_own_rejections_never_reach_a_window() {
     let mut fixture = Fixture::new(three_in_a_row());
     fixture.operate(S, Action::ForceOpen(local_override(None)));
     for _ in 0..1_000 {

@@ -251,7 +251,7 @@ fn the_random_sequences_reach_every_state_and_every_reason() {
 }
 
 #[test]
-fn who_enters_an_opening_later_is_open_until_the_same_moment_inclusive() {
+fn late_joiner_of_a_cluster_trip_is_open_until_the_same_moment() {
     let at = MonoTime::from_millis;
     for (been, since, until) in
         [(0, 10_000, 12_000), (300, 9_700, 11_700), (2_000, 8_000, 10_000), (u64::MAX, 8_000, 10_000)]

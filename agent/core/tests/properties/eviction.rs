@@ -148,7 +148,7 @@ fn a_new_path_never_evicts_its_own_ancestors() {
     fixture.call("x/y/z", Outcome::Success);
     let names: Vec<_> = fixture.registry.services().views_after(None).map(|view| view.name.to_string()).collect();
     assert_eq!(names, ["x", "x/y", "x/y/z"]);
-    assert_eq!(fixture.ask("a/b/c/d"), Answer::Untracked, "four places are needed, there are three");
+    assert_eq!(fixture.ask("a/b/c/d"), Answer::Untracked, "four slots are needed, there are three");
 }
 
 // A name that was evicted and comes back is a new service: nothing from before counts.

@@ -134,7 +134,7 @@ proptest! {
     }
 
     #[test]
-    fn testimony_older_than_the_longest_span_is_as_good_as_none(
+    fn report_older_than_the_longest_span_is_ignored(
         bar in any_bar(), told in crowd(10), more in any_witness(),
     ) {
         let old = OwnedWitness { age: span(SPANS - 1), ..more };
@@ -176,7 +176,7 @@ proptest! {
     }
 
     #[test]
-    fn where_no_call_failed_and_no_breaker_stands_nothing_trips(bar in any_bar(), told in crowd(12)) {
+    fn nothing_trips_without_failed_calls_or_tripped_hosts(bar in any_bar(), told in crowd(12)) {
         let mut told = told;
         for told in &mut told {
             told.spans.iter_mut().for_each(|span| span.failed = 0);
@@ -205,7 +205,7 @@ proptest! {
     }
 
     #[test]
-    fn being_in_an_opening_adds_nothing_and_its_silence_says_nothing(
+    fn host_in_a_cluster_trip_is_judged_as_promising_no_calls(
         bar in any_bar(),
         told in crowd(10),
         more in any_witness(),
@@ -219,7 +219,7 @@ proptest! {
     }
 
     #[test]
-    fn what_is_said_of_a_judgement_agrees_with_it(bar in any_bar(), told in crowd(12)) {
+    fn counts_in_a_judgement_agree_with_its_decision(bar in any_bar(), told in crowd(12)) {
         let judged = judged(&bar, &told);
         prop_assert!(judged.failed <= judged.calls);
         if judged.trips {

@@ -167,11 +167,11 @@ impl Model {
         self.policy.recovery_timeout.as_millis()
     }
 
-    /// How long the n-th opening lasts, and the first that lasts as long.
-    fn formula(&self, openings: u32) -> (Duration, u32) {
+    /// Returns how long the n-th trip in a row lasts, and the number of the first trip that lasts as long.
+    fn formula(&self, trips: u32) -> (Duration, u32) {
         let mut formula = self.policy.recovery_timeout;
         let mut steps = 1;
-        while steps < openings && formula < self.policy.backoff.max {
+        while steps < trips && formula < self.policy.backoff.max {
             formula = (formula * self.policy.backoff.multiplier_milli / 1_000).min(self.policy.backoff.max);
             steps += 1;
         }

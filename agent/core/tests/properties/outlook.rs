@@ -45,7 +45,7 @@ impl Page {
 proptest! {
     #[test]
     #[ignore = "needs an optimized build"]
-    fn what_stands_on_the_page_is_what_holds(policy in any_policy(), services in 3..SLOTS as usize, steps in any_steps()) {
+    fn page_matches_the_current_outlooks(policy in any_policy(), services in 3..SLOTS as usize, steps in any_steps()) {
         let settings = Settings { services_max: services, open_ends: OpenEnds::InTime, ..settings() };
         let (mut run, mut page) = (Run::new(policy, settings), Page::default());
         for (at, step) in &steps {
@@ -63,7 +63,7 @@ proptest! {
 
     #[test]
     #[ignore = "needs an optimized build"]
-    fn what_is_foretold_is_what_the_agent_would_answer(policy in any_policy(), steps in any_steps()) {
+    fn outlook_predicts_the_agents_answer(policy in any_policy(), steps in any_steps()) {
         let settings = Settings { open_ends: OpenEnds::InTime, ..settings() };
         let mut run = Run::new(policy, settings);
         for (at, step) in &steps {
@@ -80,14 +80,14 @@ proptest! {
                 if !outlook.needs_permit || outlook.share == Rate::percent(0) {
                     match (outlook.share, &answer) {
                         (Rate::ALL, answer) => prop_assert!(answer.is_ok(), "{}: {:?}", name, answer),
-                        // Refused but for the part that is not enforced.
+                        // The level rejects calls, except for the share of refusals that is not enforced.
                         (share, Ok(how)) => {
                             prop_assert!(share > Rate::percent(0) && *how == Admission::WouldReject, "{}", name);
                         }
-                        (share, Err(refused)) => {
-                            prop_assert!(share < Rate::ALL, "{}: {:?}", name, refused);
+                        (share, Err(rejected)) => {
+                            prop_assert!(share < Rate::ALL, "{}: {:?}", name, rejected);
                             // Where some refusals are not enforced, any level may be the one that is.
-                            prop_assert!(share > Rate::percent(0) || outlook.needs_permit || refused.refusal.state == outlook.state);
+                            prop_assert!(share > Rate::percent(0) || outlook.needs_permit || rejected.refusal.state == outlook.state);
                         }
                     }
                 }

@@ -180,10 +180,10 @@ proptest! {
     }
 }
 
-// A service between has already taken the child's outcomes out within its own part; the child, opening later, must not
-// take them out a second time.
+// An intermediate service that trips removes its outcomes from its ancestors, including the child's. When the child
+// trips later, its outcomes must not be removed a second time.
 #[test]
-fn what_was_taken_out_with_a_parent_is_not_taken_out_again_with_its_child() {
+fn outcomes_removed_with_a_parent_are_not_removed_again_with_its_child() {
     for window in [WindowShape::Count { size: 100 }, three_in_a_row().window] {
         let policy = |threshold| {
             let mut policy = Policy { window, ..three_in_a_row() };
@@ -205,7 +205,7 @@ fn what_was_taken_out_with_a_parent_is_not_taken_out_again_with_its_child() {
 
 // Calls that were under way as it opened, or that a client made before it knew.
 #[test]
-fn what_comes_late_for_an_open_service_is_not_seen_above_it() {
+fn late_outcomes_of_an_open_service_do_not_reach_its_parent() {
     let mut fixture = Fixture::new(three_in_a_row());
     for _ in 0..5 {
         fixture.report_unasked("a/b", Failure);
@@ -275,16 +275,16 @@ fn many_children_that_fail_a_little_open_their_parent() {
 }
 
 #[test]
-fn what_is_called_itself_needs_no_children_to_open() {
+fn directly_called_parent_trips_without_failing_children() {
     let mut fixture = Fixture::new(three_in_a_row());
     fixture.call("a/b", Success);
     fixture.calls("a", Failure, 3);
     assert_eq!(fixture.state("a"), StateKind::Open);
 }
 
-/// All of a service was down, and one child of it stays so.
+/// The whole service was down, and one of its children stays down.
 #[test]
-fn one_child_that_stays_dead_does_not_keep_its_parent_from_coming_back_for_the_others() {
+fn one_dead_child_does_not_block_its_parents_recovery() {
     for verdict in [Verdict::Successes(3), Verdict::Permits(3)] {
         let mut fixture = Fixture::new(probed(verdict));
         fixture.calls("a/b", Success, 1).calls("a/f", Success, 1).open("a").half_open("a");

@@ -48,7 +48,7 @@ fn jittered(mut policy: Policy) -> Policy {
     policy
 }
 
-/// A run: a stand, the permits given out so far, and all answers.
+/// A run: a fixture, the permits given out so far, and all answers.
 #[derive(Clone, PartialEq)]
 pub(crate) struct Run {
     pub(crate) fixture: Fixture,
@@ -162,14 +162,14 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(100))]
 
     #[test]
-    fn limits_hold_and_what_is_not_closed_stays(
+    fn limits_hold_and_only_closed_services_are_evicted(
         policy in any_policy(),
         settings in any_settings(),
         steps in any_steps(),
     ) {
         let (mut run, mut late) = (Run::new(policy, settings.clone()), BTreeMap::new());
         for (at, step) in &steps {
-            // What is due by now may close by itself; what is held shut after that stays.
+            // Breakers that are due may close by themselves. A service that is still not closed must not be evicted.
             run.fixture.advance();
             let held = not_closed(&run.fixture);
             let before = overdue_probes(&run.fixture);
@@ -257,7 +257,7 @@ proptest! {
     }
 
     #[test]
-    fn digests_do_not_change_by_being_asked_for_and_tell_of_every_service_in_trouble(
+    fn digests_are_repeatable_and_cover_every_unhealthy_service(
         policy in any_policy(),
         settings in any_settings(),
         steps in any_steps(),

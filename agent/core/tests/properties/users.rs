@@ -54,7 +54,7 @@ proptest! {
 
     #[test]
     #[ignore = "needs an optimized build"]
-    fn whose_calls_all_go_well_is_never_refused_for_what_others_say(
+    fn healthy_user_is_never_rejected_for_other_users_reports(
         steps in prop::collection::vec(any_step(), 1..120),
         by_rate in any::<bool>(),
     ) {
@@ -62,8 +62,8 @@ proptest! {
         for step in steps {
             if let Step::Call(at) = step {
                 fixture.caller = HONEST;
-                prop_assert!(fixture.would_allow(NAMES[at]), "{} would be refused", NAMES[at]);
-                prop_assert!(fixture.call(NAMES[at], Success), "{} is refused", NAMES[at]);
+                prop_assert!(fixture.would_allow(NAMES[at]), "{} would be rejected", NAMES[at]);
+                prop_assert!(fixture.call(NAMES[at], Success), "{} is rejected", NAMES[at]);
             }
             others_do(&mut fixture, &step);
         }
@@ -71,7 +71,7 @@ proptest! {
 
     #[test]
     #[ignore = "needs an optimized build"]
-    fn whose_calls_all_fail_is_refused_as_soon_as_alone_whatever_others_say(
+    fn other_users_reports_do_not_delay_rejecting_a_failing_user(
         steps in prop::collection::vec(any_step(), 1..120),
     ) {
         let mut fixture = Fixture::new(three_in_a_row());

@@ -70,11 +70,11 @@ fn a_service_that_answers_nobody_opens_by_those_who_gave_up() {
     let mut fixture = Fixture::new(Policy::default());
     fixture.calls(S, Abandoned, 30);
     assert_eq!(fixture.state(S), StateKind::Closed, "they left at once");
-    let mut refused = 0;
+    let mut rejected = 0;
     for _ in 0..30 {
-        refused += u32::from(!fixture.wait_ms(500).call_of(S, &took(Abandoned, 500)));
+        rejected += u32::from(!fixture.wait_ms(500).call_of(S, &took(Abandoned, 500)));
     }
-    assert_eq!((fixture.state(S), refused), (StateKind::HalfOpen, 19), "one call is an early probe");
+    assert_eq!((fixture.state(S), rejected), (StateKind::HalfOpen, 19), "one call is an early probe");
 }
 
 #[test]
@@ -119,7 +119,7 @@ fn without_a_duration_a_call_was_out_since_its_permit_was_given() {
 
 /// A worker that was killed says nothing, but its connection ends.
 #[test]
-fn who_dies_in_a_call_that_was_out_for_long_has_met_a_timeout() {
+fn disconnect_during_a_long_call_counts_as_a_timeout() {
     let mut fixture = answered(Policy::default(), 10);
     fixture.permit(S);
     fixture.wait_ms(1_000).permit(S);
@@ -128,7 +128,7 @@ fn who_dies_in_a_call_that_was_out_for_long_has_met_a_timeout() {
 }
 
 #[test]
-fn in_half_open_giving_up_late_is_a_failed_probe_and_at_once_gives_its_place_back() {
+fn probe_abandoned_late_fails_and_one_abandoned_early_frees_its_slot() {
     for verdict in [Verdict::Successes(1), Verdict::Permits(1)] {
         let mut fixture = answered(probed(verdict), 10);
         fixture.open(S).half_open(S);

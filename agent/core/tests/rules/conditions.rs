@@ -219,7 +219,7 @@ fn with_exceptions_only_the_named_kinds_fail_and_ignored_ones_count_nowhere() {
 
 // The host's own fault trips the host's own breaker, but is not told to peers.
 #[test]
-fn a_failure_of_the_hosts_own_making_trips_and_is_left_out_of_the_digest() {
+fn host_side_failure_trips_locally_but_is_not_in_the_digest() {
     let mut fixture = only(|conditions| conditions.failure_threshold = Some(3));
     let no_route = Call { origin: Origin::Host, ..Call::of(Failure) };
     fixture.call_of(S, &no_route);
@@ -234,7 +234,7 @@ fn a_failure_of_the_hosts_own_making_trips_and_is_left_out_of_the_digest() {
 
 /// A breaker opened by the last failure would be probing by now, so the streak is stale.
 #[test]
-fn a_row_of_failures_ends_where_a_breaker_opened_by_the_last_would_be_probing() {
+fn failure_streak_ends_after_a_gap_of_the_recovery_timeout() {
     let row = |gap_ms: u64| {
         let mut policy = three_in_a_row();
         policy.conditions.failure_threshold = Some(10);

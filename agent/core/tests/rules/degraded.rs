@@ -46,7 +46,7 @@ fn calls_are_allowed_again_without_retries_until_the_failures_end() {
 }
 
 #[test]
-fn a_service_that_dies_or_hangs_while_degraded_is_refused() {
+fn a_service_that_dies_or_hangs_while_degraded_is_rejected() {
     for (behaviour, more_max) in [(DEAD, 45), (Behaviour { hangs: 1.0, ..HEALTHY }, 10)] {
         let from_healthy = Traffic::new(Policy::default(), 40.0, 1_000).run(20, behaviour);
         let served = degraded(40.0, 0.6).run(20, behaviour);
@@ -78,7 +78,7 @@ fn degraded_mode_ends_a_minute_after_the_last_call() {
 }
 
 #[test]
-fn an_instance_with_healthy_siblings_stays_refused() {
+fn an_instance_with_healthy_siblings_stays_rejected() {
     let mut fixture = Fixture::new(Policy::default());
     let mut sent = 0;
     for _ in 0..2_000 {

@@ -1,4 +1,4 @@
-//! Refused calls earn early probes, unless the policy fixes the wait.
+//! Rejected calls earn early probes, unless the policy fixes the wait.
 
 use breaker_core::breaker::state::StateKind::{Closed, HalfOpen, Open};
 use breaker_core::outcome::Outcome::{self, Failure, Success};
@@ -18,7 +18,7 @@ fn allowed(fixture: &mut Fixture, outcome: Outcome, calls: u64, gap_ms: u64) -> 
 }
 
 #[test]
-fn ten_calls_are_refused_and_the_next_is_a_probe() {
+fn ten_calls_are_rejected_and_the_next_is_a_probe() {
     let mut fixture = tripped(Recovery::Adaptive);
     assert_eq!(allowed(&mut fixture, Success, 10, 100), 0);
     assert_eq!(allowed(&mut fixture, Success, 3, 100), 3);
@@ -27,7 +27,7 @@ fn ten_calls_are_refused_and_the_next_is_a_probe() {
 }
 
 #[test]
-fn a_burst_of_refusals_does_not_skip_the_pause() {
+fn a_burst_of_rejections_does_not_skip_the_pause() {
     let mut fixture = tripped(Recovery::Adaptive);
     assert_eq!(allowed(&mut fixture, Success, 1_000, 0), 0);
     assert!(!fixture.wait_ms(49).call(S, Success));
@@ -35,7 +35,7 @@ fn a_burst_of_refusals_does_not_skip_the_pause() {
 }
 
 #[test]
-fn a_dead_service_gets_under_three_probes_a_second_or_a_tenth_of_the_calls_without_transitions() {
+fn early_probes_of_a_dead_service_are_bounded_and_cause_no_transitions() {
     for (calls, gap_ms, probes) in [(30_000, 10, 600..=900), (300, 1_000, 27..=27)] {
         let mut fixture = tripped(Recovery::Adaptive);
         let sent = allowed(&mut fixture, Failure, calls, gap_ms);
@@ -62,7 +62,7 @@ fn a_fixed_wait_and_an_operators_wait_are_kept() {
 }
 
 #[test]
-fn calls_that_the_page_refused_earn_a_probe() {
+fn calls_that_the_page_rejected_earn_a_probe() {
     let mut fixture = tripped(Recovery::Adaptive);
     fixture.wait_ms(100).context(|registry, context| registry.used(context, S, 0, 11)).unwrap();
     assert!(fixture.would_allow(S));

@@ -122,7 +122,7 @@ fn the_maximum_wait_counts_from_entry_to_the_nanosecond_whatever_happens_meanwhi
 }
 
 #[test]
-fn who_calls_once_a_minute_gets_his_calls_through_again() {
+fn one_successful_probe_in_a_minute_closes_the_breaker() {
     let mut fixture = half_open(probed(Verdict::Successes(3)));
     fixture.call(S, Success);
     assert_eq!(fixture.wait_ms(60_000).advance().state(S), StateKind::Closed);
@@ -212,14 +212,14 @@ fn a_service_that_answers_nothing_but_what_is_ignored_is_back_after_a_while() {
 }
 
 #[test]
-fn one_that_answers_seldom_and_nothing_else_is_back_when_half_open_has_waited_enough() {
+fn one_ignored_answer_closes_the_breaker_when_half_open_times_out() {
     let mut fixture = half_open(probed(Verdict::Successes(3)));
     fixture.call(S, Ignored);
     assert_eq!(fixture.at_ms(60_000).advance().state(S), StateKind::Closed);
 }
 
 #[test]
-fn what_was_cancelled_or_ignored_without_an_answer_is_no_sign_of_life() {
+fn cancelled_or_unanswered_ignored_probes_do_not_close_the_breaker() {
     let mut policy = probed(Verdict::Successes(1));
     policy.ignore = ["connect", "timeout"].map(|kind| Kind::parse(kind).expect("a kind")).into();
     let mut fixture = half_open(policy);

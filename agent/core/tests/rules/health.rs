@@ -92,7 +92,7 @@ fn clusters() -> impl Iterator<Item = Cluster> {
 }
 
 #[test]
-fn a_broken_pod_is_named_everywhere_within_30_s_and_until_90_s_after_its_repair_at_most() {
+fn broken_pod_is_named_within_30_s_and_cleared_within_90_s() {
     for (index, mut cluster) in clusters().enumerate() {
         let (hosts, lasting) = (cluster.hosts.len(), 300 + 7 * index as u64);
         let naming = cluster.run(lasting, |_, pod, _| pod == 0);
@@ -105,7 +105,7 @@ fn a_broken_pod_is_named_everywhere_within_30_s_and_until_90_s_after_its_repair_
 }
 
 #[test]
-fn a_pod_that_is_out_is_tested_within_30_s_of_the_end_of_a_short_fault() {
+fn ejected_pod_is_tested_within_30_s_after_a_short_fault() {
     for (index, mut cluster) in clusters().enumerate() {
         cluster.run(30 + index as u64, |_, pod, _| pod == 0);
         assert_eq!(cluster.hosts[0].siblings.outliers.health.state("0"), State::Out, "{index}");
@@ -115,7 +115,7 @@ fn a_pod_that_is_out_is_tested_within_30_s_of_the_end_of_a_short_fault() {
 
 /// The second host always tests first.
 #[test]
-fn a_host_with_a_bad_link_does_not_keep_a_repaired_pod_out_for_the_others() {
+fn one_hosts_bad_link_does_not_keep_a_repaired_pod_out() {
     let mut cluster = Cluster::new(3, 1);
     cluster.hosts.iter_mut().zip([0.5, 0.0, 0.9]).for_each(|(host, stagger)| host.stagger = stagger);
     cluster.run(200, |_, pod, _| pod == 0);
@@ -270,7 +270,7 @@ fn peers_hear_of_a_repair_although_a_failing_process_calls_the_pod_next() {
 }
 
 #[test]
-fn a_bad_call_of_a_peer_does_not_confirm_the_weight_that_a_failing_process_has_lowered() {
+fn peers_bad_call_does_not_confirm_a_failing_callers_low_weight() {
     let mut siblings = Siblings::new(MonoTime::START);
     for second in 0..20 {
         let now = MonoTime::from_millis(second * 1_000);
@@ -318,7 +318,7 @@ fn after_slowdown(sibling_ms: u64) -> (u64, bool) {
 }
 
 #[test]
-fn a_caller_leaves_its_only_pod_when_that_turns_slow_and_names_it_if_another_is_quick() {
+fn caller_leaves_slow_pod_and_names_it_if_another_is_quick() {
     let [(calls, was_named), (_, was_named_among_slow)] = [30, 800].map(after_slowdown);
     assert!(calls <= 15 && was_named && !was_named_among_slow, "{calls} {was_named} {was_named_among_slow}");
 }

@@ -193,7 +193,7 @@ fn answer_after(ms: u64) -> Observation {
 }
 
 #[test]
-fn without_rejections_a_gradual_queue_is_spread_to_the_dead_once_it_is_long_or_calls_time_out() {
+fn without_rejections_long_queue_or_timeouts_spread_calls_to_dead_instances() {
     assert_eq!(beside_two_dead(100, 60, false).0.spread(), 1.0);
     let (mut siblings, now) = beside_two_dead(30, 60, false);
     assert_eq!(siblings.spread(), 0.0);
@@ -219,7 +219,7 @@ fn one_repaired_instance_earns_the_others_a_call_and_the_last_returns_the_capaci
 }
 
 #[test]
-fn a_peer_earns_a_dead_instance_a_call_only_if_its_own_failures_have_ended() {
+fn dead_instance_is_retried_only_when_a_peers_failures_end() {
     let (mut siblings, now) = beside_two_dead(80, 300, true);
     let mut is_tried_after = |run| {
         let listed =
@@ -299,7 +299,7 @@ fn hanging_instances_do_not_excuse_each_other_and_are_avoided_once_another_answe
 }
 
 #[test]
-fn frozen_instances_get_no_trickle_while_calls_wait_there_and_return_if_those_never_end() {
+fn frozen_instances_get_no_trickle_while_calls_wait_but_return_eventually() {
     let answer = Observation::Answered { took: None, was_overdue: false, is_ignored: false };
     let mut siblings = Siblings::new(MonoTime::START);
     (0..5).for_each(|frozen| siblings.record(MonoTime::START, &frozen.to_string(), Observation::Overdue, 3));

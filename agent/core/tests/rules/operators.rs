@@ -23,7 +23,7 @@ fn told(fixture: &Fixture) -> Vec<&'static str> {
 }
 
 #[test]
-fn forced_open_refuses_and_never_leaves_by_time_unless_given_an_end() {
+fn forced_open_rejects_and_never_leaves_by_time_unless_given_an_end() {
     let mut fixture = Fixture::new(three_in_a_row());
     fixture.operate(S, Action::ForceOpen(local_override(None)));
     assert_eq!(fixture.at_ms(86_400_000 * 365).advance().state(S), StateKind::ForcedOpen);
@@ -34,7 +34,7 @@ fn forced_open_refuses_and_never_leaves_by_time_unless_given_an_end() {
 }
 
 #[test]
-fn forced_open_with_an_end_says_when_and_goes_to_half_open_with_empty_windows() {
+fn timed_forced_open_gives_retry_after_and_ends_half_open_with_empty_windows() {
     let mut fixture = Fixture::new(three_in_a_row());
     fixture.calls(S, Failure, 2).operate(S, Action::ForceOpen(local_override(MINUTE)));
     assert_eq!(fixture.rejected(S).retry_after, Some(Duration::from_secs(60)));
@@ -57,11 +57,11 @@ fn disabled_lets_all_through_records_nothing_and_goes_to_closed() {
 }
 
 #[test]
-fn metrics_only_records_never_refuses_and_goes_to_closed_with_an_empty_window() {
+fn metrics_only_records_never_rejects_and_goes_to_closed_with_an_empty_window() {
     let mut fixture = Fixture::new(three_in_a_row());
     fixture.operate(S, Action::MetricsOnly(local_override(MINUTE)));
     for _ in 0..100 {
-        let Answer::Granted(granted) = fixture.ask(S) else { panic!("it never refuses") };
+        let Answer::Granted(granted) = fixture.ask(S) else { panic!("it never rejects") };
         assert_eq!(granted.how, Admission::Allowed);
         assert!(fixture.report(granted.permit, Failure).is_ok());
     }
@@ -144,10 +144,10 @@ fn a_word_with_an_end_already_past_ends_at_once() {
 }
 
 #[test]
-fn a_rejection_names_the_ancestor_that_refuses() {
+fn a_rejection_names_the_ancestor_that_rejects() {
     let mut fixture = Fixture::new(three_in_a_row());
     fixture.operate("payments", Action::ForceOpen(local_override(None)));
-    let Answer::Rejected(rejected) = fixture.ask("payments/a/b") else { panic!("an ancestor refuses") };
+    let Answer::Rejected(rejected) = fixture.ask("payments/a/b") else { panic!("an ancestor rejects") };
     assert_eq!((rejected.service.as_str(), rejected.refusal.state), ("payments", StateKind::ForcedOpen));
     let totals = fixture.registry.services().view("payments/a/b").expect("tracked").totals;
     assert_eq!((totals.rejected, totals.granted), (1, 0));
@@ -155,7 +155,7 @@ fn a_rejection_names_the_ancestor_that_refuses() {
 
 /// An override of a path applies to that path, whatever its ancestors do.
 #[test]
-fn what_lets_all_of_a_path_through_holds_though_an_ancestor_refuses() {
+fn overridden_or_unenforced_path_is_allowed_although_an_ancestor_rejects() {
     let unenforced = Policy { enforce: Rate::percent(0), ..three_in_a_row() };
     for word in [Some(Action::Disable(local_override(None))), Some(Action::MetricsOnly(local_override(None))), None] {
         let mut fixture = Fixture::new(Policy { max_concurrent: Some(1), ..three_in_a_row() });
@@ -179,9 +179,13 @@ fn what_lets_all_of_a_path_through_holds_though_an_ancestor_refuses() {
         let slot = slot.expect("served").expect("tracked").slot;
         let outlook = fixture.registry.services().outlook(fixture.now, slot).expect("tracked");
         assert_eq!(outlook.share, Rate::ALL, "clients are told the same");
-        assert_eq!(fixture.rejected("shop/orders").state, StateKind::Open, "its siblings are refused");
+        assert_eq!(fixture.rejected("shop/orders").state, StateKind::Open, "its siblings are rejected");
         fixture.operate("shop", Action::ForceOpen(local_override(None)));
-        assert_eq!(fixture.rejected("shop/refunds").state, StateKind::ForcedOpen, "an operator refuses all below");
+        assert_eq!(
+            fixture.rejected("shop/refunds").state,
+            StateKind::ForcedOpen,
+            "the override rejects all paths below it"
+        );
         assert!(!fixture.would_allow("shop/refunds"));
     }
 }
@@ -196,7 +200,7 @@ fn of_a_disabled_path_nothing_is_recorded_above_it() {
 }
 
 #[test]
-fn a_refusal_names_the_level_that_refuses() {
+fn a_rejection_names_the_level_that_rejects() {
     for by in ["shop", "shop/refunds", "shop/refunds/eu"] {
         let mut fixture = Fixture::new(three_in_a_row());
         fixture.call("shop/refunds/eu", Success);
@@ -206,7 +210,7 @@ fn a_refusal_names_the_level_that_refuses() {
         let queried = fixture.context(|registry, context| {
             registry.query(context.now, context.caller, "shop/refunds/eu", context.policies)
         });
-        assert_eq!(queried.expect("served").expect_err("refused").service.as_str(), by);
+        assert_eq!(queried.expect("served").expect_err("rejected").service.as_str(), by);
         let slot = fixture.context(|registry, context| registry.locate(context, "shop/refunds/eu"));
         let slot = slot.expect("served").expect("tracked").slot;
         assert_eq!(fixture.registry.services().outlook(fixture.now, slot).expect("tracked").by.as_str(), by);

@@ -36,7 +36,7 @@ const STATES: [StateKind; 6] = [
 ];
 
 #[test]
-fn an_outcome_without_a_permit_counts_in_closed_and_metrics_only_and_is_dropped_elsewhere() {
+fn outcome_without_permit_counts_only_in_closed_and_metrics_only() {
     for state in STATES {
         let mut fixture = in_state(state);
         let before = fixture.counts(S).total;
@@ -118,7 +118,7 @@ fn a_lease_is_good_until_the_nanosecond_before_its_end() {
 }
 
 #[test]
-fn who_is_still_there_keeps_a_permit_however_long_the_call_takes() {
+fn connected_caller_keeps_its_permit_however_long_the_call_takes() {
     for state in STATES.into_iter().filter(|state| !matches!(state, StateKind::Open | StateKind::ForcedOpen)) {
         let mut policy = probed(Verdict::Permits(5));
         policy.half_open.max_wait = Duration::from_secs(7_200);
@@ -170,7 +170,7 @@ fn a_permit_is_used_up_by_its_first_report() {
 
 // At the agent's limit a call that needs no permit to be safe goes untracked; a probe does not.
 #[test]
-fn with_all_permits_out_closed_lets_through_untracked_and_half_open_refuses() {
+fn with_all_permits_out_closed_allows_untracked_and_half_open_rejects() {
     let mut fixture = Fixture::with(probed(Verdict::Permits(5)), crate::support::settings());
     for _ in 0..8 {
         fixture.permit("other");

@@ -44,7 +44,7 @@ fn open_counts_from_the_transition_and_late_failures_do_not_extend_it() {
 }
 
 #[test]
-fn in_time_it_half_opens_by_itself_for_a_service_that_was_asked_for_in_the_last_ten_seconds() {
+fn timer_half_opens_a_service_called_in_the_last_ten_seconds() {
     let mut policy = three_in_a_row();
     policy.recovery_timeout = Duration::from_secs(20);
     policy.backoff.max = Duration::from_secs(20);
@@ -61,7 +61,7 @@ fn in_time_it_half_opens_by_itself_for_a_service_that_was_asked_for_in_the_last_
 
 // Addresses come and go, and a breaker that nobody asks would stay open, and be kept, for good.
 #[test]
-fn who_is_not_asked_for_in_an_hour_is_closed() {
+fn breaker_unused_for_an_hour_closes() {
     let mut fixture = in_time(three_in_a_row());
     // It half-opens after a second, waits for a minute, and is open for a second more.
     fixture.calls(S, Failure, 3).at_ms(3_661_999).advance();
@@ -72,7 +72,7 @@ fn who_is_not_asked_for_in_an_hour_is_closed() {
 
 // A call to an instance is a call to the service.
 #[test]
-fn in_time_a_service_half_opens_by_itself_when_only_its_instances_are_asked_for() {
+fn timer_half_opens_a_service_called_only_through_its_instances() {
     let mut fixture = in_time(three_in_a_row());
     fixture.open("payments");
     fixture.at_ms(500).rejected("payments/a");
@@ -147,7 +147,7 @@ fn a_close_does_not_reset_the_backoff_but_healthy_intervals_take_it_back() {
 }
 
 #[test]
-fn what_is_let_through_unenforced_is_marked_and_counts_nowhere() {
+fn call_allowed_by_an_unenforced_refusal_is_marked_and_not_counted() {
     let mut policy = probed(Verdict::Successes(1));
     policy.enforce = Rate::percent(0);
     let mut fixture = Fixture::new(policy);

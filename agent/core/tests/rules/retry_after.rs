@@ -44,7 +44,7 @@ fn the_wait_is_capped_and_a_fixed_one_is_kept() {
 }
 
 #[test]
-fn one_answer_refuses_nothing_and_does_not_delay_a_later_outage() {
+fn one_answer_rejects_nothing_and_does_not_delay_a_later_outage() {
     let mut fixture = Fixture::new(Policy::default());
     fixture.call_of(S, &asking(30));
     assert!(fixture.call(S, Success) && fixture.state(S) == Closed);

@@ -15,7 +15,7 @@ fn for_two_seconds(mut policy: Policy) -> Fixture {
 }
 
 #[test]
-fn it_trips_by_itself_at_the_nanosecond_at_which_it_has_held_for_long_enough() {
+fn sustained_condition_trips_exactly_at_its_deadline_without_a_call() {
     let mut fixture = for_two_seconds(three_in_a_row());
     fixture.at_ms(500).calls(S, Failure, 3);
     assert_eq!(fixture.state(S), StateKind::Closed);

@@ -105,7 +105,7 @@ fn after_a_crash_peers_and_applications_get_ten_seconds_to_report() {
 }
 
 #[test]
-fn a_restarted_peer_that_is_open_without_calls_does_not_outweigh_a_failing_health_check() {
+fn open_peer_without_calls_does_not_outweigh_a_failing_health_check() {
     let (mut fixture, host) = (in_time(three_in_a_row()), HostId::new("peer"));
     let member =
         HostView { host: host.clone(), incarnation: 1, last_contact: Duration::ZERO, liveness: Liveness::Live };
@@ -120,7 +120,7 @@ fn a_restarted_peer_that_is_open_without_calls_does_not_outweigh_a_failing_healt
 }
 
 #[test]
-fn names_that_tripped_and_vanished_make_room_after_a_minute_even_within_their_open_time() {
+fn unused_open_services_can_be_evicted_after_a_minute() {
     let mut policy = three_in_a_row();
     (policy.recovery_timeout, policy.backoff.max) = (Duration::from_secs(600), Duration::from_secs(600));
     let mut fixture = tripped(policy, &DEAD);

@@ -22,7 +22,7 @@ impl Fixture {
 }
 
 #[test]
-fn failures_of_one_user_refuse_the_service_to_him_and_not_to_others() {
+fn failures_of_one_user_reject_only_that_users_calls() {
     for bob_called_before in [false, true] {
         let mut fixture = fixture();
         if bob_called_before {
@@ -42,7 +42,7 @@ fn failures_of_one_user_refuse_the_service_to_him_and_not_to_others() {
 }
 
 #[test]
-fn who_finds_the_service_failing_too_is_refused_after_two_calls() {
+fn further_user_is_rejected_after_two_failures() {
     let mut fixture = fixture();
     fixture.called_by(BOB).calls(S, Success, 5);
     fixture.called_by(ANN).calls(S, Failure, 3);
@@ -76,7 +76,7 @@ fn good_calls_of_another_keep_nobody_calling_what_fails_for_him() {
 }
 
 #[test]
-fn who_fails_a_probe_keeps_the_service_from_himself_alone() {
+fn failed_probe_rejects_only_that_users_calls() {
     let mut fixture = fixture();
     fixture.called_by(BOB).calls(S, Success, 1);
     fixture.called_by(ANN).calls(S, Failure, 3);
@@ -117,7 +117,7 @@ fn a_probe_counts_for_whom_it_was_granted_to_whoever_reports_it() {
 }
 
 #[test]
-fn one_user_alone_is_refused_as_ever() {
+fn a_single_user_is_rejected_as_usual() {
     let mut fixture = fixture();
     fixture.called_by(ANN).calls(S, Failure, 3);
     fixture.rejected(S);

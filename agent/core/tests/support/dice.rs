@@ -1,5 +1,5 @@
-//! A random generator that can be cloned and compared, so that a whole stand can: SplitMix64, three lines of
-//! arithmetic.
+//! A random generator that can be cloned and compared, so that a whole fixture can be too. It is SplitMix64, three
+//! lines of arithmetic.
 
 use std::convert::Infallible;
 

@@ -140,11 +140,11 @@ impl Fixture {
         }
     }
 
-    /// Asks for a call that must be refused.
+    /// Asks for a call that must be rejected.
     pub(crate) fn rejected(&mut self, service: &str) -> Refusal {
         match self.ask(service) {
             Answer::Rejected(rejected) => rejected.refusal,
-            other => panic!("{service} at {:?} should have been refused: {other:?}", self.now),
+            other => panic!("{service} at {:?} should have been rejected: {other:?}", self.now),
         }
     }
 
@@ -276,7 +276,7 @@ pub(crate) fn local_override(until: Option<MonoTime>) -> LocalOverride {
     LocalOverride { uid: 1_000, reason: Some("maintenance".into()), until }
 }
 
-/// Small enough for a test to stand on.
+/// Returns settings whose limits are small enough for a test to reach.
 pub(crate) fn settings() -> Settings {
     Settings {
         services_max: 4,

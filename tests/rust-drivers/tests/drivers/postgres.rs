@@ -88,7 +88,7 @@ async fn a_lost_connection_fails() {
 }
 
 #[tokio::test]
-async fn a_dead_server_is_a_refusal_or_behind_a_pool_a_timeout() {
+async fn dead_server_is_a_refused_connection_or_a_pool_timeout() {
     let (address, _socket) = dead_address();
     let dead = server().port(address.port());
     assert_eq!(of_sqlx(&PgConnection::connect_with(&dead).await), CallReport::failure(REFUSED));

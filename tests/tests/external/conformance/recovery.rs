@@ -35,7 +35,7 @@ const ROUND: Duration = Duration::from_millis(50);
 const ROUNDS_MAX: usize = 400;
 /// The probes of an outage begin with short gaps.
 const FIRST_PROBES: u64 = 12;
-/// After that, an opening has one each 0.4 s, and each of three hosts may add one each 2 s.
+/// After that, a cluster trip has one probe each 0.4 s, and each of three hosts may add one each 2 s.
 const PROBES_PER_SECOND: u64 = 4;
 
 pub(crate) fn only_healthy_services_recover_on_one_agent(language: Language) {

@@ -4,7 +4,7 @@ use breaker_client::wire::State;
 use breaker_tests::harness::{Agent, HttpClient, Plan, policy, wait_for};
 use serde_json::json;
 
-/// The status, and the header that a refused or a permitted call has. An empty `service` sends no header.
+/// Returns the status, and the header of a rejected or an allowed call. An empty `service` sends no header.
 fn ask(agent: &Agent, path: &str, service: &str) -> (u16, String) {
     let request = agent.http_socket().get(&format!("/v1/proxies/{path}"));
     let response = if service.is_empty() { request } else { request.header(SERVICE, service) }.send();
@@ -32,7 +32,7 @@ fn a_proxy_that_tells_nothing_is_given_no_permits() {
     }
     assert_eq!(ask(&agent, "nginx/ask", "payments"), (403, "1".to_owned()));
     assert_eq!(ask(&agent, "envoy/ask", "payments"), (429, "1".to_owned()));
-    assert_eq!(ask(&agent, "nginx/ask", "checkout"), (200, none.clone()), "its policy refuses nothing");
+    assert_eq!(ask(&agent, "nginx/ask", "checkout"), (200, none.clone()), "its policy rejects nothing");
     wait_for("the service to be probed", || (agent.service("payments").state == State::HalfOpen).then_some(()));
     assert_eq!(ask(&agent, "nginx/ask", "checkout"), (200, none.clone()));
     for _ in 0..3 {
@@ -46,7 +46,7 @@ fn a_proxy_that_tells_nothing_is_given_no_permits() {
 
 /// A proxy takes 503 for a broken agent, and forwards the call.
 #[test]
-fn what_cannot_be_answered_refuses_no_call() {
+fn unanswerable_proxy_request_rejects_no_call() {
     let flags = ["--gossip-listen", "off", "--http-listen", "127.0.0.1:0"];
     let agent = Plan::new("web-07", "unknown_services: refuse").flags(&flags).start();
     assert_eq!(ask(&agent, "envoy/acquire", "payments").0, 200);

@@ -77,7 +77,7 @@ fn behind_haproxy() {
 fn haproxy_does_not_count_slow_silent_or_small_uploads() {
     let instances = [(); 2].map(|()| instance(Arc::default()));
     let config = changed(&printed("haproxy.md"), "server 10s", "server 5s");
-    let ground = Ground::start(|places| haproxy_with(&ProxyAddresses { instances, ..places.clone() }, &config));
+    let ground = Ground::start(|addresses| haproxy_with(&ProxyAddresses { instances, ..addresses.clone() }, &config));
     wait_for_baseline(&ground);
     let names = names(instances);
     let [silent, cancelled] = [(); 2].map(|()| {
@@ -97,7 +97,7 @@ fn haproxy_does_not_count_slow_silent_or_small_uploads() {
 fn a_slow_upload_is_no_slow_call_behind_envoy() {
     let instances = [(); 2].map(|()| instance(Arc::default()));
     for config in [&printed("envoy.md"), include_str!("../../../data/2753efd7/envoy.yaml")] {
-        let ground = Ground::start(|places| envoy_with(&ProxyAddresses { instances, ..places.clone() }, config));
+        let ground = Ground::start(|addresses| envoy_with(&ProxyAddresses { instances, ..addresses.clone() }, config));
         let policy = "circuit_breaker: {failure_criteria: {slow_call_rate: 50%, slow_call_duration: 600ms}}";
         ground.agent.plan().folder().write("config.yaml", policy);
         ground.agent.ctl(&["reload"]).well();
@@ -121,7 +121,8 @@ fn check(proxy: fn(&ProxyAddresses, &str) -> Command, config: &str, unguarded: f
     let wait_for_connections = |count| {
         wait_for(&format!("{count} connections"), || (connections.load(Ordering::SeqCst) == count).then_some(()));
     };
-    let start = |config: &str| Ground::start(|places| proxy(&ProxyAddresses { instances, ..places.clone() }, config));
+    let start =
+        |config: &str| Ground::start(|addresses| proxy(&ProxyAddresses { instances, ..addresses.clone() }, config));
     let (without, with) = (start(&unguarded(config)), start(config));
     wait_for_baseline(&with);
 

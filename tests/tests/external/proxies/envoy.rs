@@ -13,15 +13,15 @@ use super::ground::{
     without_an_agent_calls_go,
 };
 
-/// What a refused caller gets.
+/// The status of a rejected call.
 const REJECTED: u16 = 429;
 
-pub(crate) fn envoy(places: &ProxyAddresses) -> Command {
-    envoy_with(places, &printed("envoy.md"))
+pub(crate) fn envoy(addresses: &ProxyAddresses) -> Command {
+    envoy_with(addresses, &printed("envoy.md"))
 }
 
-pub(crate) fn envoy_with(places: &ProxyAddresses, config: &str) -> Command {
-    let ProxyAddresses { address, instances: [one, other], http, folder, .. } = places;
+pub(crate) fn envoy_with(addresses: &ProxyAddresses, config: &str) -> Command {
+    let ProxyAddresses { address, instances: [one, other], http, folder, .. } = addresses;
     let with_port = |ip: String, port: u16| format!("address: {ip}, port_value: {port}");
     let page = config
         .replace("address: 127.0.0.1, port_value: 10000", &with_port(address.ip().to_string(), address.port()))
@@ -39,7 +39,7 @@ pub(crate) fn envoy_with(places: &ProxyAddresses, config: &str) -> Command {
 
 #[test]
 #[ignore = "needs Envoy"]
-fn envoy_refuses_a_service_until_probes_succeed() {
+fn envoy_rejects_a_service_until_probes_succeed() {
     a_service_is_rejected_until_probes_succeed(&Ground::start(envoy), REJECTED);
 }
 
@@ -67,10 +67,10 @@ fn an_instance_that_fails_gets_no_calls_until_it_is_well() {
 #[ignore = "needs Envoy"]
 fn an_endpoint_that_leaves_discovery_gets_no_calls() {
     let folder = Folder::new();
-    let publish = |places: &ProxyAddresses, count: usize| {
-        let endpoints = places.instances.map(|instance| {
+    let publish = |addresses: &ProxyAddresses, count: usize| {
+        let endpoints = addresses.instances.map(|instance| {
             let address = json!({"socket_address": {"address": instance.ip(), "port_value": instance.port()}});
-            json!({"endpoint": {"address": address, "health_check_config": {"address": {"pipe": {"path": places.http}}}}})
+            json!({"endpoint": {"address": address, "health_check_config": {"address": {"pipe": {"path": addresses.http}}}}})
         });
         let assignment = json!({
             "@type": "type.googleapis.com/envoy.config.endpoint.v3.ClusterLoadAssignment",
@@ -84,13 +84,13 @@ fn an_endpoint_that_leaves_discovery_gets_no_calls() {
     let source = json!({"eds_config": {"path_config_source": {"path": folder.join("endpoints.json")}}});
     let discovery = format!("    type: EDS\n    eds_cluster_config: {source}\n");
     let config = changed(&page, between(&page, "    load_assignment:", "    health_checks:"), &discovery);
-    let mut addresses = None;
-    let ground = Ground::start(|places| {
-        publish(addresses.insert(places.clone()), 2);
-        envoy_with(places, &config)
+    let mut started = None;
+    let ground = Ground::start(|addresses| {
+        publish(started.insert(addresses.clone()), 2);
+        envoy_with(addresses, &config)
     });
     wait_for("the endpoint to get calls", || (calls_to(&ground, 1) > 0).then_some(()));
-    publish(&addresses.expect("Envoy was started"), 1);
+    publish(&started.expect("Envoy was started"), 1);
     wait_for("the endpoint to get no calls", || (calls_to(&ground, 1) == 0).then_some(()));
 }
 
@@ -102,7 +102,7 @@ fn the_health_check_does_not_end_an_outlier_ejection() {
         "# outlier_detection: {",
         "outlier_detection: {consecutive_5xx: 2, max_ejection_percent: 50, ",
     );
-    let ground = Ground::start(|places| envoy_with(places, &config));
+    let ground = Ground::start(|addresses| envoy_with(addresses, &config));
     // Only Envoy may eject it.
     ground.agent.ctl(&["metrics-only", &ground.instance(0)]).well();
     ground.instances[0].be(WebHealth::Failing);
@@ -142,7 +142,7 @@ fn envoy_lets_calls_through_without_an_agent() {
             (ground.call().status == 200 && ground.answered()[0] > before).then_some(())
         });
         ground.agent.ctl(&["force-open", "payments"]).well();
-        wait_for("calls to be refused", || (ground.call().status == REJECTED).then_some(()));
+        wait_for("calls to be rejected", || (ground.call().status == REJECTED).then_some(()));
         ground.agent.signal(signal);
         without_an_agent_calls_go(&ground);
         if signal == Signal::KILL {
@@ -162,24 +162,25 @@ fn envoy_lets_calls_through_without_an_agent() {
 fn envoy_asks_only_while_a_service_is_restricted() {
     let admin = free_address();
     let address = format!("{{socket_address: {{address: {}, port_value: {}}}}}", admin.ip(), admin.port());
-    let ground =
-        Ground::start(|places| envoy_with(places, &format!("admin: {{address: {address}}}\n{}", printed("envoy.md"))));
+    let ground = Ground::start(|addresses| {
+        envoy_with(addresses, &format!("admin: {{address: {address}}}\n{}", printed("envoy.md")))
+    });
     wait_for("Envoy to forward a call without asking", || {
         assert_eq!(ground.call().status, 200);
         let skipped = exchange(admin, "GET /stats?usedonly&filter=breakerd.disabled", &[], "");
         skipped.contains("ext_authz.breakerd.disabled: ").then_some(())
     });
     ground.agent.ctl(&["force-open", "payments"]).well();
-    wait_for("calls to be refused", || (ground.call().status == REJECTED).then_some(()));
+    wait_for("calls to be rejected", || (ground.call().status == REJECTED).then_some(()));
 }
 
 #[test]
 #[ignore = "needs Envoy and curl"]
 fn garbage_in_the_log_changes_nothing() {
     let mut http = None;
-    let ground = Ground::start(|places| {
-        http = Some(places.http.clone());
-        envoy(places)
+    let ground = Ground::start(|addresses| {
+        http = Some(addresses.http.clone());
+        envoy(addresses)
     });
     let http = http.expect("Envoy was started");
     let post = |body: &str| {

@@ -68,7 +68,7 @@ impl Ground {
         let agent = Plan::new("web-07", &config).flags(&["--gossip-listen", "off"]).start();
         let instances = [Web::start(), Web::start()];
         let address_of = |web: &Web| web.url().replace("http://", "").replace('/', "").parse().expect("an address");
-        let places = ProxyAddresses {
+        let addresses = ProxyAddresses {
             address: free_address(),
             instances: [address_of(&instances[0]), address_of(&instances[1])],
             http: agent.plan().folder().join("a.http.sock"),
@@ -77,11 +77,11 @@ impl Ground {
             folder: folder.join("."),
         };
         let out = std::fs::File::create(folder.join("out")).expect("the folder is new");
-        let mut command = proxy(&places);
+        let mut command = proxy(&addresses);
         command.stdin(Stdio::null()).stdout(out.try_clone().expect("a file can be shared")).stderr(out);
         let name = command.get_program().to_string_lossy().into_owned();
         let proxy = command.spawn().unwrap_or_else(|error| panic!("{name}: {error}; {}", install(&name)));
-        let ground = Self { agent, instances, address: places.address, proxy, folder };
+        let ground = Self { agent, instances, address: addresses.address, proxy, folder };
         wait_for("the proxy to serve", || ground.try_call().filter(|answer| answer.status == 200));
         ground
     }
@@ -203,7 +203,7 @@ fn install(program: &str) -> &'static str {
 }
 
 /// A service that fails gets no calls, but for a probe now and then; and it comes back by probes.
-pub(crate) fn a_service_is_rejected_until_probes_succeed(ground: &Ground, refused: u16) {
+pub(crate) fn a_service_is_rejected_until_probes_succeed(ground: &Ground, rejected: u16) {
     for _ in 0..20 {
         assert_eq!(ground.call().status, 200);
     }
@@ -211,7 +211,7 @@ pub(crate) fn a_service_is_rejected_until_probes_succeed(ground: &Ground, refuse
     ground.wait_told();
 
     ground.be(WebHealth::Failing);
-    wait_for("the service to be refused", || (ground.call().status == refused).then_some(()));
+    wait_for("the service to be rejected", || (ground.call().status == rejected).then_some(()));
     let before = all(ground);
     let answer = ground.call();
     assert!(answer.retry_after.is_some_and(|seconds| (1..=2).contains(&seconds)), "{answer:?}");
@@ -219,7 +219,7 @@ pub(crate) fn a_service_is_rejected_until_probes_succeed(ground: &Ground, refuse
     let began = Instant::now();
     while began.elapsed() < Duration::from_secs(3) {
         let status = ground.call().status;
-        assert!(status == refused || status == 500, "{status}");
+        assert!(status == rejected || status == 500, "{status}");
     }
     let probes = all(ground) - before;
     // On a busy machine, a few calls pass because the agent is late.

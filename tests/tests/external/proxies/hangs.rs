@@ -35,15 +35,15 @@ fn instance(lock: Arc<RwLock<()>>) -> SocketAddr {
 }
 
 /// `beside` runs with each call during the hang.
-fn assert_limited(proxy: fn(&ProxyAddresses) -> Command, refused: u16, beside: fn(&Ground)) {
+fn assert_limited(proxy: fn(&ProxyAddresses) -> Command, rejected: u16, beside: fn(&Ground)) {
     let lock = Arc::new(RwLock::new(()));
     let instances = [(); 2].map(|()| instance(Arc::clone(&lock)));
-    let ground = Ground::start(|places| proxy(&ProxyAddresses { instances, ..places.clone() }));
+    let ground = Ground::start(|addresses| proxy(&ProxyAddresses { instances, ..addresses.clone() }));
     wait_for("a baseline", || {
         assert_eq!(ground.call().status, 200);
         (ground.agent.service("payments").window.total >= 20).then_some(())
     });
-    let is_refused = AtomicBool::new(false);
+    let is_rejected = AtomicBool::new(false);
     scope(|threads| {
         let mut last_call = Instant::now();
         let _hang = lock.write().expect("no reader panics");
@@ -56,9 +56,9 @@ fn assert_limited(proxy: fn(&ProxyAddresses) -> Command, refused: u16, beside: f
             beside(&ground);
             threads.spawn(|| {
                 let response = try_exchange(ground.address, "shop", "GET /", &[], "").unwrap_or_default();
-                is_refused.fetch_or(status_of(&response) == Some(refused), Ordering::SeqCst);
+                is_rejected.fetch_or(status_of(&response) == Some(rejected), Ordering::SeqCst);
             });
-            is_refused.load(Ordering::SeqCst).then_some(())
+            is_rejected.load(Ordering::SeqCst).then_some(())
         });
         let status = ground.agent.service("payments");
         assert_eq!((status.state, status.window.failed), (State::Closed, 0));
@@ -72,7 +72,7 @@ fn assert_limited(proxy: fn(&ProxyAddresses) -> Command, refused: u16, beside: f
 #[ignore = "needs HAProxy"]
 fn haproxy_limits_a_hang() {
     assert_limited(
-        |places| haproxy_with(places, &changed(&printed("haproxy.md"), "server 10s", "server 5m")),
+        |addresses| haproxy_with(addresses, &changed(&printed("haproxy.md"), "server 10s", "server 5m")),
         503,
         |_| (),
     );
@@ -81,8 +81,8 @@ fn haproxy_limits_a_hang() {
 #[test]
 #[ignore = "needs Envoy"]
 fn envoy_limits_a_hang() {
-    let proxy = |places: &ProxyAddresses| {
-        envoy_with(places, &changed(&printed("envoy.md"), "{cluster: payments}", "{cluster: payments, timeout: 0s}"))
+    let proxy = |addresses: &ProxyAddresses| {
+        envoy_with(addresses, &changed(&printed("envoy.md"), "{cluster: payments}", "{cluster: payments, timeout: 0s}"))
     };
     assert_limited(proxy, 429, |_| ());
 }

@@ -38,7 +38,7 @@ impl Stage {
         let webs = [Web::start(), Web::start()];
         let (door, port) = (free_address(), free_address());
         let folder = Folder::new();
-        let places = [
+        let replacements = [
             ("/run/haproxy/breakerd.sock", folder.join("stats.sock").display().to_string()),
             ("listen: 7375", format!("listen: \"{port}\"")),
             ("agent-addr 127.0.0.1", format!("agent-addr {}", port.ip())),
@@ -49,7 +49,7 @@ impl Stage {
             ("10.0.0.6:8080", address(&webs[1])),
         ];
         let here =
-            |text: &str| places.iter().fold(text.to_owned(), |text, (printed, here)| text.replace(printed, here));
+            |text: &str| replacements.iter().fold(text.to_owned(), |text, (printed, here)| text.replace(printed, here));
         let yaml = here(blocks[1].strip_prefix("yaml").expect("the second block is the agent's"));
         let agent = Agent::alone(&format!("{policy}\n{yaml}"));
         // So that the agent's first look at the counters comes before the first call.
@@ -101,8 +101,8 @@ impl Stage {
         let answer = self.ask("stats.sock", "show stat -1 4 -1");
         let mut lines = answer.lines().map(|line| line.split(',').collect::<Vec<_>>());
         let head = lines.next().expect("there is a first line");
-        let place = head.iter().position(|title| *title == column).expect(column);
-        lines.find(|line| line.starts_with(&[backend, server])).expect("the server has a line")[place].to_owned()
+        let index = head.iter().position(|title| *title == column).expect(column);
+        lines.find(|line| line.starts_with(&[backend, server])).expect("the server has a line")[index].to_owned()
     }
 
     /// The same of the server that stands for the service as a whole.
@@ -145,8 +145,8 @@ impl Drop for Stage {
 }
 
 /// Runs HAProxy with a configuration that has the addresses of its page.
-pub(crate) fn haproxy_with(places: &ProxyAddresses, config: &str) -> Command {
-    let ProxyAddresses { address, instances: [one, other], agent_check, folder, .. } = places;
+pub(crate) fn haproxy_with(addresses: &ProxyAddresses, config: &str) -> Command {
+    let ProxyAddresses { address, instances: [one, other], agent_check, folder, .. } = addresses;
     let config = config
         .replace("/run/haproxy/breakerd.sock", &folder.join("stats.sock").display().to_string())
         .replace("127.0.0.1:8081", &address.to_string())
@@ -167,7 +167,7 @@ fn address(web: &Web) -> String {
 
 #[test]
 #[ignore = "needs HAProxy"]
-fn a_service_that_dies_is_refused_within_one_check_and_comes_back_by_growing_weights() {
+fn dead_service_is_rejected_within_one_check_and_recovers_by_growing_weights() {
     let stage = Stage::start(&policy("recovery_timeout: 8s"));
     stage.call_until(200, PATIENCE);
     stage.webs.iter().for_each(|web| web.be(WebHealth::Failing));
@@ -211,7 +211,7 @@ fn calls_go_on_when_the_agent_is_dead_or_silent() {
     stage.call_until(200, PATIENCE);
     stage.agent.ctl(&["force-open", "payments", "--reason", "deploy"]).well();
     stage.call_until(503, ONE_CHECK);
-    wait_until("a refusal to say when to try again", ONE_CHECK, || {
+    wait_until("a rejection to say when to try again", ONE_CHECK, || {
         stage.head().to_lowercase().contains("retry-after: ").then_some(())
     });
     wait_until("HAProxy to say why", ONE_CHECK, || stage.shown_of_all("last_agt").contains("deploy").then_some(()));

@@ -114,7 +114,7 @@ impl Mesh {
     /// Runs `test` with guarded proxies, while both applications call the service.
     fn guarded<T>(&self, test: impl FnOnce(&[Proxy]) -> T) -> T {
         let Self { addresses, hosts, folder, .. } = self;
-        let places = |port| ProxyAddresses {
+        let addresses_at = |port| ProxyAddresses {
             address: door(port),
             instances: *addresses,
             http: hosts.agents[3].plan().folder().join("a.http.sock"),
@@ -125,9 +125,16 @@ impl Mesh {
         // Envoy would forward calls while a busy machine delays the agent.
         let patient = changed(&printed("envoy.md"), "timeout: 0.1s}", "timeout: 10s}");
         let proxies = [
-            Proxy::start(hosts, folder, "HAProxy", 2, 8_081, &haproxy_with(&places(8_081), &printed("haproxy.md"))),
-            Proxy::start(hosts, folder, "Envoy", 3, 10_000, &envoy::envoy_with(&places(10_000), &patient)),
-            Proxy::start(hosts, folder, "nginx", 3, 8_082, &nginx::nginx(&places(8_082))),
+            Proxy::start(
+                hosts,
+                folder,
+                "HAProxy",
+                2,
+                8_081,
+                &haproxy_with(&addresses_at(8_081), &printed("haproxy.md")),
+            ),
+            Proxy::start(hosts, folder, "Envoy", 3, 10_000, &envoy::envoy_with(&addresses_at(10_000), &patient)),
+            Proxy::start(hosts, folder, "nginx", 3, 8_082, &nginx::nginx(&addresses_at(8_082))),
         ];
         let stop = &AtomicBool::new(false);
         std::thread::scope(|scope| {

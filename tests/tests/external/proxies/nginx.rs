@@ -11,11 +11,11 @@ use super::ground::{
 };
 use super::unguarded::unguarded_nginx;
 
-/// What a refused caller gets.
+/// The status of a rejected call.
 const REJECTED: u16 = 502;
 
-pub(crate) fn nginx(places: &ProxyAddresses) -> Command {
-    nginx_with(places, &printed("nginx.md"))
+pub(crate) fn nginx(addresses: &ProxyAddresses) -> Command {
+    nginx_with(addresses, &printed("nginx.md"))
 }
 
 /// The page's configuration without its marked lines, and with `site` in its server.
@@ -36,8 +36,8 @@ pub(crate) fn guarded(config: &str, upstreams: &[&str]) -> String {
 }
 
 /// Runs nginx with the contents of its `http` block.
-pub(crate) fn nginx_with(places: &ProxyAddresses, config: &str) -> Command {
-    let ProxyAddresses { address, instances: [one, other], http, log, folder, .. } = places;
+pub(crate) fn nginx_with(addresses: &ProxyAddresses, config: &str) -> Command {
+    let ProxyAddresses { address, instances: [one, other], http, log, folder, .. } = addresses;
     let folder = folder.display();
     let page = config
         .replace("listen 80;", &format!("listen {address};"))
@@ -46,12 +46,12 @@ pub(crate) fn nginx_with(places: &ProxyAddresses, config: &str) -> Command {
         .replace("/run/breakerd/http.sock", &http.display().to_string())
         .replace("/run/breakerd/nginx.log", &log.display().to_string())
         .replace("/var/log/nginx/access.log", &format!("{folder}/access.log"));
-    let places = ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"];
-    let places = places.map(|of| format!("{of}_temp_path {folder}/{of};\n")).concat();
+    let kinds = ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"];
+    let paths = kinds.map(|of| format!("{of}_temp_path {folder}/{of};\n")).concat();
     // As root it would have its workers run as another user, whom the agent does not let in.
     let user = if rustix::process::getuid().is_root() { "user root;\n" } else { "" };
     let all = format!(
-        "daemon off;\npid {folder}/pid;\nerror_log {folder}/error.log;\n{user}events {{}}\nhttp {{\n{places}{page}}}\n"
+        "daemon off;\npid {folder}/pid;\nerror_log {folder}/error.log;\n{user}events {{}}\nhttp {{\n{paths}{page}}}\n"
     );
     std::fs::write(format!("{folder}/nginx.conf"), all).expect("the folder is the test's own");
     let mut command = Command::new("nginx");
@@ -61,10 +61,10 @@ pub(crate) fn nginx_with(places: &ProxyAddresses, config: &str) -> Command {
 
 #[test]
 #[ignore = "needs nginx"]
-fn nginx_refuses_a_service_until_probes_succeed() {
+fn nginx_rejects_a_service_until_probes_succeed() {
     // Without retries, each call reaches the service once.
     let config = printed("nginx.md").replace(" http_500;", ";");
-    a_service_is_rejected_until_probes_succeed(&Ground::start(|places| nginx_with(places, &config)), REJECTED);
+    a_service_is_rejected_until_probes_succeed(&Ground::start(|addresses| nginx_with(addresses, &config)), REJECTED);
 }
 
 #[test]
@@ -79,13 +79,13 @@ fn nginx_ejects_an_instance_that_answers_500() {
 
 #[test]
 #[ignore = "needs nginx"]
-fn nginx_is_shown_as_obeying_once_it_has_refused_a_call() {
+fn nginx_is_shown_as_obeying_once_it_has_rejected_a_call() {
     let ground = Ground::start(nginx);
     ground.wait_told();
     let obeys = || ground.agent.ctl(&["status"]).well().out.contains("nginx is enforcing");
     assert!(!obeys());
     ground.agent.ctl(&["force-open", "payments"]).well();
-    wait_for("a refusal to be logged", || (ground.call().status == REJECTED && obeys()).then_some(()));
+    wait_for("a rejection to be logged", || (ground.call().status == REJECTED && obeys()).then_some(()));
 }
 
 #[test]
@@ -93,7 +93,7 @@ fn nginx_is_shown_as_obeying_once_it_has_refused_a_call() {
 fn nginx_lets_calls_through_without_an_agent() {
     let mut ground = Ground::start(nginx);
     ground.agent.ctl(&["force-open", "payments"]).well();
-    wait_for("calls to be refused", || (ground.call().status == REJECTED).then_some(()));
+    wait_for("calls to be rejected", || (ground.call().status == REJECTED).then_some(()));
     ground.agent.signal(Signal::STOP);
     without_an_agent_calls_go(&ground);
     ground.agent.signal(Signal::CONT);
@@ -109,9 +109,9 @@ fn nginx_lets_calls_through_without_an_agent() {
 #[ignore = "needs nginx"]
 fn garbage_in_the_log_changes_nothing() {
     let mut log = None;
-    let ground = Ground::start(|places| {
-        log = Some(places.log.clone());
-        nginx(places)
+    let ground = Ground::start(|addresses| {
+        log = Some(addresses.log.clone());
+        nginx(addresses)
     });
     let log = log.expect("nginx was started");
     let socket = UnixDatagram::unbound().expect("there are sockets");

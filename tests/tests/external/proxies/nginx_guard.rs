@@ -82,10 +82,10 @@ struct Site {
 impl Site {
     fn start(config: &str) -> Self {
         let mut folder = PathBuf::new();
-        let ground = Ground::start(|places| {
-            folder.clone_from(&places.folder);
+        let ground = Ground::start(|addresses| {
+            folder.clone_from(&addresses.folder);
             let config = config.replace("FOLDER", &folder.to_string_lossy());
-            nginx_with(places, &config.replace("ORIGIN", &free_address().to_string()))
+            nginx_with(addresses, &config.replace("ORIGIN", &free_address().to_string()))
         });
         Self { ground, folder }
     }

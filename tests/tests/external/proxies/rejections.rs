@@ -16,10 +16,10 @@ fn pass(protocol: &str) -> String {
 }
 
 fn start(config: &str) -> Ground {
-    Ground::start(|places| {
-        let folder = places.folder.display();
+    Ground::start(|addresses| {
+        let folder = addresses.folder.display();
         let caches = CACHING.map(|name| format!("{name}_cache_path {folder}/{name}-cache keys_zone={name}:1m;\n"));
-        nginx_with(places, &(caches.concat() + config))
+        nginx_with(addresses, &(caches.concat() + config))
     })
 }
 

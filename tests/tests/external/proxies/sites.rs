@@ -46,12 +46,15 @@ fn an_nginx_site_is_unchanged() {
     );
     let config = changed(&plain_site(&site), "proxy_pass http://payments;", proxy);
     let plain = changed(&config, between(&config, "    server 10.0.0.6", "}"), "server 10.0.0.6:8080 backup;\n");
-    let with_cache = |places: &ProxyAddresses, config: &str| {
-        nginx_with(places, &format!("proxy_cache_path {}/cache keys_zone=site:1m;\n{config}", places.folder.display()))
+    let with_cache = |addresses: &ProxyAddresses, config: &str| {
+        nginx_with(
+            addresses,
+            &format!("proxy_cache_path {}/cache keys_zone=site:1m;\n{config}", addresses.folder.display()),
+        )
     };
     let ground = application.compare(with_cache, &plain, &guarded(&plain, &["payments"]), 8);
     assert_rejected(&ground, "502", "sorry");
-    assert!(get(&ground, "/fallback").ends_with("open"), "the standby serves a refused call");
+    assert!(get(&ground, "/fallback").ends_with("open"), "the standby serves a rejected call");
 }
 
 #[test]
@@ -172,9 +175,9 @@ impl Application {
             }}"
         );
         let (http, log, instances) = (folder.join("unused"), folder.join("unused"), [primary, standby]);
-        let places =
+        let addresses =
             ProxyAddresses { address: login, instances, http, log, agent_check: login, folder: folder.join(".") };
-        let process = nginx_with(&places, &config).spawn().expect("nginx is installed");
+        let process = nginx_with(&addresses, &config).spawn().expect("nginx is installed");
         wait_for("the application to listen", || TcpStream::connect(login).ok());
         Self { instances, login, process, _folder: folder }
     }
@@ -188,7 +191,7 @@ impl Application {
         calls: u64,
     ) -> Ground {
         let start = |config| {
-            Ground::start(|places| proxy(&ProxyAddresses { instances: self.instances, ..places.clone() }, config))
+            Ground::start(|addresses| proxy(&ProxyAddresses { instances: self.instances, ..addresses.clone() }, config))
         };
         let (without, with) = (start(plain), start(guarded));
         let counted = || {
@@ -248,11 +251,12 @@ fn responses(proxy: SocketAddr) -> Vec<String> {
     requests.map(response).into()
 }
 
-/// Forces the service open, and checks that a refusal is the site's error page and that other routes still work.
+/// Forces the service open, and checks that a rejection is the site's error page and that other routes still work.
 fn assert_rejected(ground: &Ground, status: &str, page: &str) {
     ground.agent.ctl(&["force-open", "payments"]).well();
-    let refusal = wait_for("a refusal", || Some(get(ground, "/")).filter(|response| response[9..].starts_with(status)));
-    assert!(refusal.contains(page), "{refusal}");
+    let rejection =
+        wait_for("a rejection", || Some(get(ground, "/")).filter(|response| response[9..].starts_with(status)));
+    assert!(rejection.contains(page), "{rejection}");
     (0..10).for_each(|_| assert!(get(ground, "/healthz").starts_with("HTTP/1.1 200")));
     assert!(exchange(ground.address, "GET /cached", &[], "").starts_with("HTTP/1.1 200"), "the cache still serves");
     for request in ["GET /", "GET /either", "GET /fallback"] {

@@ -39,7 +39,7 @@ fn haproxy_counts_open_websockets() {
 fn counts_open_websockets(proxy: fn(&ProxyAddresses, &str) -> Command, config: &str) {
     let fails_every = Arc::new(AtomicU64::new(u64::MAX));
     let instances = [serve(&fails_every), serve(&fails_every)];
-    let ground = Ground::start(|places| proxy(&ProxyAddresses { instances, ..places.clone() }, config));
+    let ground = Ground::start(|addresses| proxy(&ProxyAddresses { instances, ..addresses.clone() }, config));
     let window = || ground.agent.service("payments").window;
     wait_for("the agent to count calls", || {
         ground.call();

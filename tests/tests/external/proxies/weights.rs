@@ -33,7 +33,7 @@ fn haproxy_keeps_one_of_two_drained_under_leastconn_while_it_fails() {
     let page = printed("haproxy.md");
     let config = changed(&page, "    server 10.0.0.5", "    balance leastconn\n    server 10.0.0.5");
     let instances = [healthy.address, failing.address];
-    let ground = Ground::start(|places| haproxy_with(&ProxyAddresses { instances, ..places.clone() }, &config));
+    let ground = Ground::start(|addresses| haproxy_with(&ProxyAddresses { instances, ..addresses.clone() }, &config));
     let share = || {
         let before = failing.calls.load(Ordering::SeqCst);
         for _ in 0..20 {
@@ -54,7 +54,7 @@ fn haproxy_keeps_users_on_a_slow_instance_under_a_hash() {
     let [first, second, third] = [(); 3].map(|()| Instance::start());
     let config = haproxy_config(third.address, "url_param user\n    hash-type consistent");
     let instances = [first.address, second.address];
-    let ground = Ground::start(|places| haproxy_with(&ProxyAddresses { instances, ..places.clone() }, &config));
+    let ground = Ground::start(|addresses| haproxy_with(&ProxyAddresses { instances, ..addresses.clone() }, &config));
     third.latency_ms.store(65 * USUAL_MS, Ordering::SeqCst);
     let shares = [(); 20].map(|()| third.calls_of_sixty(ground.address));
     assert!(shares[0] > 0 && shares == [shares[0]; 20], "{shares:?}");
@@ -78,7 +78,7 @@ fn envoy_ejects_a_slow_instance_if_the_policy_says_so() {
 fn envoy_keeps_a_slow_instance_by_default() {
     let [first, second, third] = [(); 3].map(|()| Instance::start());
     let (instances, config) = ([first.address, second.address], envoy_config(third.address));
-    let ground = Ground::start(|places| envoy_with(&ProxyAddresses { instances, ..places.clone() }, &config));
+    let ground = Ground::start(|addresses| envoy_with(&ProxyAddresses { instances, ..addresses.clone() }, &config));
     wait_for("all instances to get calls", || (third.calls_of_sixty(ground.address) >= 18).then_some(()));
     third.latency_ms.store(65 * USUAL_MS, Ordering::SeqCst);
     let shares = [(); 15].map(|()| third.calls_of_sixty(ground.address));
@@ -94,8 +94,8 @@ fn envoy_config(third: SocketAddr) -> String {
 fn check(proxy: fn(&ProxyAddresses, &str) -> Command, config_with: fn(SocketAddr) -> String, trickle: u64) {
     let [first, second, third] = [(); 3].map(|()| Instance::start());
     let (instances, config) = ([first.address, second.address], config_with(third.address));
-    let ground = Ground::with_keys("eject_slow_instances: on", |places| {
-        proxy(&ProxyAddresses { instances, ..places.clone() }, &config)
+    let ground = Ground::with_keys("eject_slow_instances: on", |addresses| {
+        proxy(&ProxyAddresses { instances, ..addresses.clone() }, &config)
     });
     let share = || third.calls_of_sixty(ground.address);
     let minute = Duration::from_secs(60);

@@ -50,7 +50,7 @@ struct Tier {
     addresses: Vec<SocketAddr>,
     share: f64,
     workers: Semaphore,
-    /// The workers and the places in the queue.
+    /// One slot for each worker and for each request that may wait in the queue.
     room: Semaphore,
 }
 
@@ -106,7 +106,7 @@ impl Tier {
     }
 
     async fn handle(&self, mut rng: StdRng) -> bool {
-        let Ok(_place) = self.room.try_acquire() else { return false };
+        let Ok(_slot) = self.room.try_acquire() else { return false };
         let _worker = self.workers.acquire().await;
         sleep(Duration::from_millis(5)).await;
         if !rng.random_bool(self.share) {

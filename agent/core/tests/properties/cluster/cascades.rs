@@ -41,7 +41,7 @@ crate::needs_rule!(
 );
 
 #[test]
-fn a_known_pool_loses_no_call_to_a_pause_or_a_slowdown_and_is_limited_in_a_total_hang() {
+fn known_pool_tolerates_pauses_and_slowdowns_but_limits_a_total_hang() {
     let usual = Load { threads: 1_000, knows_pool: true, ..HEALTHY };
     let hanging = Load { hanging: 1.0, timeout: NO_TIMEOUT, ..usual };
     for hosts in [1, 3] {

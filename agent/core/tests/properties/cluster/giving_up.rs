@@ -7,13 +7,13 @@ use super::load::{Load, failure, lasting, success};
 use crate::support::{Fixture, S, three_in_a_row};
 
 #[test]
-fn a_service_that_answers_one_call_in_ten_is_protected_from_callers_that_leave_early() {
+fn mostly_hanging_service_is_protected_from_callers_that_leave_early() {
     let abandoned = lasting(300, Call::of(Outcome::Abandoned));
     let mut load = Load::steady(1, &[(S, 5.0), (S, 45.0)], 1);
     let sent = load.run(20, |call| if call.route == 0 { success() } else { abandoned.clone() })[1].failed;
     assert!(sent < 450, "{sent} of about 900 hanging calls were sent");
 }
-crate::needs_rule!(abandoned_runs, a_service_that_answers_one_call_in_ten_is_protected_from_callers_that_leave_early);
+crate::needs_rule!(abandoned_runs, mostly_hanging_service_is_protected_from_callers_that_leave_early);
 
 #[test]
 fn an_exhausted_connection_pool_does_not_cost_the_calls_that_get_a_connection() {

@@ -1,4 +1,4 @@
-//! Peer knowledge is a fold over the newest reports, and hearsay adds nothing to it.
+//! A host's knowledge of its peers depends only on their newest reports. Trips on peer reports add no evidence.
 
 use std::time::Duration;
 
@@ -25,7 +25,7 @@ fn receive(fixture: &mut Fixture, peer_report: &PeerReport) {
     fixture.context(|registry, context| registry.receive(context, peer_report, Channel::State));
 }
 
-/// Delivers each testimony at its time, aged by its time in transit.
+/// Delivers each peer report at its time, aged by its time in transit.
 fn tell(fixture: &mut Fixture, told: &[(u64, &(u64, PeerReport))]) {
     for (at, (made, peer_report)) in told {
         fixture.at_ms(*at);
@@ -38,7 +38,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(400))]
 
     #[test]
-    fn order_repetition_and_delay_of_words_end_in_the_same_knowledge_and_the_same_place(
+    fn reordered_repeated_or_delayed_reports_give_the_same_view_and_state(
         told in any_peer_reports(4),
         arrivals in prop::collection::vec((any::<prop::sample::Index>(), 0_u64..3_000), 0..60),
     ) {
@@ -59,9 +59,9 @@ proptest! {
         prop_assert_eq!(cluster_trip(&on_time), cluster_trip(&muddled));
     }
 
-    // Without promises, so that being in an opening does not excuse a host's silence either.
+    // The peers promise no call rates, so being in a cluster trip does not excuse a host's silence either.
     #[test]
-    fn being_in_an_opening_adds_nothing_to_the_evidence(
+    fn participation_in_a_cluster_trip_adds_no_evidence(
         told in any_peer_reports(6),
         participations in prop::collection::vec(prop::option::of(any_participation()), 30),
     ) {
@@ -97,13 +97,13 @@ proptest! {
             fixture.context(|registry, context| registry.receive_status(context, &id(0), 1, busy(rate)));
             let digest = breaker_core::digest::FailureDigest { sequence: sequence as u64, ..digest };
             receive(&mut fixture, &PeerReport { host: id(0), incarnation: 1, age: Duration::ZERO, digest });
-            prop_assert!(fixture.call(S, Outcome::Success), "refused: {:?}", fixture.notices);
+            prop_assert!(fixture.call(S, Outcome::Success), "rejected: {:?}", fixture.notices);
         }
         prop_assert!(fixture.notices.is_empty(), "{:?}", fixture.notices);
     }
 
     #[test]
-    fn nothing_a_peer_says_alters_what_this_host_testifies(
+    fn peer_reports_do_not_change_this_hosts_own_report(
         told in any_peer_reports(3),
         outcomes in prop::collection::vec(any::<bool>(), 30),
     ) {
@@ -113,7 +113,7 @@ proptest! {
                 fixture.at_ms(*made);
             }
             receive(&mut among, peer_report);
-            // Once in an opening it makes no calls, and begins anew when it leaves it.
+            // A host in a cluster trip makes no calls, and its counts start again when it leaves the trip.
             if among.ask(S) != alone.ask(S) || !among.notices.is_empty() {
                 break;
             }
@@ -140,7 +140,7 @@ fn failing(host: usize, sequence: u64, participation: Option<Participation>) -> 
 }
 
 #[test]
-fn what_is_said_about_oneself_is_dropped() {
+fn reports_with_this_hosts_own_id_are_dropped() {
     let mut fixture = host();
     receive(&mut fixture, &failing(ME, 9, None));
     fixture.context(|registry, context| registry.receive_status(context, &id(ME), 9, busy(5)));
@@ -158,13 +158,13 @@ fn a_service_nobody_asked_for_here_is_known_and_judged_on_its_first_ask() {
     assert_eq!(fixture.registry.peers().services_after(None).collect::<Vec<_>>(), [&service()]);
     let refusal = fixture.rejected(S);
     assert_eq!((refusal.state, refusal.reason.code()), (StateKind::Open, "cluster_opened"));
-    let cluster_trip = fixture.registry.services().cluster_trip_view(fixture.now, S).expect("in an opening");
+    let cluster_trip = fixture.registry.services().cluster_trip_view(fixture.now, S).expect("in a cluster trip");
     assert!(cluster_trip.on_peer_reports);
 }
 
-// When thousands of stays end at once, some hosts learn of the beginning after the end.
+// When thousands of participations end at once, some hosts learn of the beginning after the end.
 #[test]
-fn what_one_peer_has_closed_is_not_adopted_any_more_and_another_opening_is() {
+fn trip_closed_by_one_peer_is_not_adopted_but_the_next_is() {
     let in_it = |number, phase| Some(Participation { number, phase, age: Duration::ZERO, probes: Probes::default() });
     let tell = |fixture: &mut Fixture, peer, number, phase| {
         let mut told = failing(peer, 1, in_it(number, phase));
@@ -189,7 +189,7 @@ fn what_one_peer_has_closed_is_not_adopted_any_more_and_another_opening_is() {
 
 // Most are cut off from the service, and the others call so much that this host has no call in the judged span.
 #[test]
-fn who_has_reached_the_service_since_most_entered_an_opening_does_not_adopt_it() {
+fn host_with_successes_since_a_trip_began_does_not_adopt_it() {
     let participation =
         Participation { number: 4, phase: Phase::HalfOpen, age: Duration::from_secs(3), probes: Probes::default() };
     for (called_at, adopted) in [(9_500, None), (5_000, Some(4))] {
@@ -237,7 +237,7 @@ fn as_many_as_judge_together_are_joined_and_two_where_own_calls_fail() {
 
 /// The peer stopped calling when it entered, so its failures have left the judged span when its report arrives late.
 #[test]
-fn a_failing_host_adopts_the_opening_of_the_only_other_caller() {
+fn a_failing_host_adopts_the_trip_of_the_only_other_caller() {
     let participation = Participation { number: 4, phase: Phase::Open, age: Duration::ZERO, probes: Probes::default() };
     for (outcome, adopted) in [(Outcome::Failure, Some(4)), (Outcome::Success, None)] {
         let mut fixture = host();
@@ -268,7 +268,7 @@ fn host_that_calls_more_often(others: usize) -> Fixture {
 // No host publishes a rate for it, because all call a hundred others more often. So two broken hosts seem to be the
 // only callers.
 #[test]
-fn on_a_service_among_the_least_called_of_many_nobody_is_followed_until_an_own_call_fails() {
+fn rarely_called_service_follows_peers_only_after_a_local_failure() {
     for (others, followed) in [(99, true), (100, false)] {
         let mut fixture = host_that_calls_more_often(others);
         (1..=3).for_each(|peer| receive(&mut fixture, &failing(peer, 1, None)));
@@ -286,7 +286,7 @@ fn on_a_service_among_the_least_called_of_many_nobody_is_followed_until_an_own_c
 }
 
 #[test]
-fn in_an_opening_of_such_a_service_a_host_goes_on_with_the_others_when_its_own_failures_are_long_over() {
+fn tripped_rarely_called_service_follows_peers_without_recent_local_failures() {
     let mut fixture = host_that_calls_more_often(100);
     fixture.call(S, Outcome::Failure);
     (1..=3).for_each(|peer| receive(&mut fixture, &failing(peer, 1, None)));

@@ -1,4 +1,5 @@
-//! Openings over random faults: no number is entered twice, none rises by itself, and probes keep their pace.
+//! Cluster trips under random faults: no host enters the same trip number twice, numbers do not rise without a cause,
+//! and probes keep their pace.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -50,7 +51,7 @@ fn pairs() -> impl Iterator<Item = (usize, usize)> {
     (0..HOSTS).flat_map(|a| (0..HOSTS).map(move |b| (a, b)))
 }
 
-/// How many hosts claimed each probe of each opening.
+/// How many hosts claimed each probe of each cluster trip.
 fn claims(world: &World) -> BTreeMap<(u64, u32), usize> {
     let mut claims = BTreeMap::new();
     for (_, notice) in world.hosts.iter().flat_map(|host| &host.notices) {
@@ -105,7 +106,7 @@ proptest! {
         world.run_to(now + 70_000, |_, _| {});
         let highest = |world: &World| world.entered.iter().map(|(_, _, _, number)| *number).max();
         let before = highest(&world);
-        // A host kept out by its own successes may still adopt an opening, because those fade too.
+        // A host kept out by its own successes may still adopt a cluster trip, because those fade too.
         world.run_to(now + 200_000, |_, _| {});
         prop_assert_eq!(highest(&world), before, "{:?}", world.entered);
     }
@@ -123,7 +124,7 @@ proptest! {
         prop_assert!(keep_the_pace(&probes), "{:?}", probes);
     }
 
-    // Transit time is missing from a stay's age, so a peer seems not to have been Open long enough.
+    // A participation's age leaves out the transit time, so a peer seems not to have been Open long enough.
     #[test]
     #[ignore = "needs an optimized build"]
     fn each_probe_is_claimed_by_one_host_though_news_is_older_than_it_tells(

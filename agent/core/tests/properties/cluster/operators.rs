@@ -60,7 +60,7 @@ fn entered(fixture: &Fixture) -> usize {
 }
 
 #[test]
-fn an_operators_word_beats_an_opening_and_when_it_ends_the_opening_decides_again() {
+fn override_beats_a_cluster_trip_until_it_expires() {
     let mut fixture = host(|_| {});
     fail_elsewhere(&mut fixture, S, None);
     fixture.rejected(S);
@@ -80,7 +80,7 @@ fn an_operators_word_beats_an_opening_and_when_it_ends_the_opening_decides_again
 
 /// A single peer would not convince it to rejoin, and if all hosts were overridden there would be none.
 #[test]
-fn after_an_operators_word_one_of_two_hosts_is_in_the_opening_again_unless_that_was_closed() {
+fn one_of_two_hosts_rejoins_an_ongoing_trip_after_an_override() {
     for closed in [false, true] {
         let mut fixture = host(|_| {});
         let mut other = told(S, 1, Some((4, Phase::Open)));
@@ -92,7 +92,7 @@ fn after_an_operators_word_one_of_two_hosts_is_in_the_opening_again_unless_that_
         assert_eq!(
             fixture.registry.services().cluster_trip_view(fixture.now, S),
             None,
-            "the refusals are the operator's"
+            "the rejections are the operator's"
         );
         if closed {
             (other.digest.sequence, other.digest.spans) = (2, Default::default());
@@ -108,7 +108,7 @@ fn after_an_operators_word_one_of_two_hosts_is_in_the_opening_again_unless_that_
 }
 
 #[test]
-fn what_is_learned_from_a_service_in_an_opening_is_a_closed_breaker() {
+fn service_copied_during_a_cluster_trip_has_a_closed_breaker() {
     let (mut fixture, mut copy) = (host(|_| {}), host(|_| {}));
     fail_elsewhere(&mut fixture, S, Some((4, Phase::Open)));
     fixture.rejected(S);
@@ -119,7 +119,7 @@ fn what_is_learned_from_a_service_in_an_opening_is_a_closed_breaker() {
 }
 
 #[test]
-fn closing_by_hand_leaves_the_opening_for_good() {
+fn force_close_and_reset_leave_the_cluster_trip() {
     for action in [Action::ForceClose(None), Action::Reset(None)] {
         let mut fixture = host(|_| {});
         fail_elsewhere(&mut fixture, S, Some((4, Phase::Open)));
@@ -133,9 +133,9 @@ fn closing_by_hand_leaves_the_opening_for_good() {
     }
 }
 
-/// A host that nobody touched refuses all this time.
+/// A host without an override rejects calls during all this time.
 #[test]
-fn who_was_closed_by_hand_in_an_outage_goes_back_to_the_others_with_the_first_failed_call() {
+fn force_closed_host_rejoins_the_trip_on_its_first_failure() {
     for action in [Action::ForceClose(None), Action::Reset(None)] {
         let mut fixture = host(|_| {});
         fail_elsewhere(&mut fixture, S, Some((4, Phase::Open)));
@@ -166,7 +166,7 @@ fn one_of_two_hosts_that_was_closed_by_hand_goes_back_too() {
 }
 
 #[test]
-fn who_was_closed_by_hand_stays_so_while_calls_go_well_or_the_others_have_left() {
+fn force_closed_host_stays_closed_if_calls_succeed_or_peers_recovered() {
     let mut fixture = host(|_| {});
     fail_elsewhere(&mut fixture, S, Some((4, Phase::Open)));
     fixture.rejected(S);
@@ -193,7 +193,7 @@ fn where_an_operator_decides_nothing_is_entered() {
 }
 
 #[test]
-fn outcomes_of_calls_permitted_before_an_opening_are_dropped_in_it() {
+fn outcomes_of_earlier_calls_are_dropped_during_a_cluster_trip() {
     let mut fixture = host(|_| {});
     let permit = fixture.permit(S);
     fail_elsewhere(&mut fixture, S, None);
@@ -204,7 +204,7 @@ fn outcomes_of_calls_permitted_before_an_opening_are_dropped_in_it() {
 }
 
 #[test]
-fn advisory_testifies_and_enters_nothing() {
+fn advisory_host_reports_failures_but_joins_no_trip() {
     let mut fixture = host(|cluster| cluster.authority = Authority::Advisory);
     fail_elsewhere(&mut fixture, S, Some((4, Phase::Open)));
     assert!(fixture.call(S, Outcome::Failure));
@@ -225,9 +225,9 @@ fn accelerate_trips_the_own_breaker_at_the_second_own_failure_and_enters_nothing
     assert_eq!(entered(&fixture), 0);
 }
 
-/// A host refuses services that it has not called on peer reports alone, however many there are.
+/// Peer reports alone make a host reject calls to services that it has not called, however many there are.
 #[test]
-fn all_that_others_find_failing_is_refused() {
+fn all_services_that_fail_on_peers_are_rejected() {
     let mut fixture = host(|_| {});
     for name in ["a", "b", "c", "d", "e"] {
         fail_elsewhere(&mut fixture, name, None);

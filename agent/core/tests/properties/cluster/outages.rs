@@ -28,7 +28,7 @@ fn an_outage_opens_on_all_hosts_within_half_a_second_in_one_number() {
 #[test]
 fn a_short_blip_of_less_than_half_the_shortest_span_opens_nothing() {
     let mut policy = without_ramp();
-    // Or ten failures in a row would trip own breakers, which stand for themselves.
+    // Otherwise ten failures in a row would trip the hosts' own breakers, and local trips are evidence by themselves.
     policy.conditions.failure_threshold = None;
     let mut world = World::with(10, &policy, |_| {});
     world.calls_to(5_000, S, 10, |_| false);
@@ -38,7 +38,7 @@ fn a_short_blip_of_less_than_half_the_shortest_span_opens_nothing() {
 }
 
 #[test]
-fn the_cluster_closes_again_after_three_good_probes_and_keeps_the_pace_while_they_fail() {
+fn cluster_paces_failing_probes_and_closes_after_three_successes() {
     let mut world = World::in_turn(10);
     outage(&mut world, 12_000, 17_000);
     assert!(world.all_are(S, StateKind::Closed), "{:?}", world.states(S));
@@ -71,7 +71,7 @@ fn services_called_once_a_minute_still_pool() {
 
 #[test]
 #[ignore = "needs an optimized build"]
-fn a_host_that_fails_everywhere_alone_says_within_ten_seconds_that_it_is_sick_and_is_well_after() {
+fn only_failing_host_is_an_outlier_within_ten_seconds_and_recovers() {
     let mut world = World::new(8);
     let services = ["a", "b", "c", "d"];
     let run = |world: &mut World, to, outlier: Option<usize>| {
@@ -151,7 +151,7 @@ fn a_newcomer_adopts_what_most_are_in_on_its_first_ask() {
 }
 
 #[test]
-fn an_adopted_opening_counts_the_hosts_of_the_judged_zone() {
+fn an_adopted_trip_counts_the_hosts_of_the_judged_zone() {
     let zone =
         |cluster: &mut ClusterSettings| cluster.zone = Some(if cluster.me < id(6) { "east" } else { "west" }.into());
     let mut world = World::with(10, &without_ramp(), zone);
@@ -174,7 +174,7 @@ fn hosts_whose_calls_go_well_stay_out_of_it() {
 }
 
 #[test]
-fn a_lone_host_in_an_opening_ends_it_by_its_own_probes() {
+fn a_lone_host_ends_a_cluster_trip_by_its_own_probes() {
     let mut world = World::new(4);
     outage(&mut world, 3_200, 3_200);
     assert!(world.all_are(S, StateKind::Open));

@@ -22,7 +22,7 @@ fn rates(fixture: &mut Fixture) -> Vec<u32> {
 }
 
 #[test]
-fn a_first_failure_is_lone_a_second_is_failing_and_a_trip_is_a_place() {
+fn urgency_rises_from_lone_to_failing_to_trip() {
     let mut fixture = host();
     fixture.call(S, Outcome::Failure);
     assert_eq!(urgencies(&mut fixture), [Urgency::Lone]);
@@ -39,7 +39,7 @@ fn a_first_failure_is_lone_a_second_is_failing_and_a_trip_is_a_place() {
 }
 
 #[test]
-fn failures_of_the_hosts_own_making_are_told_to_nobody_and_do_not_make_it_stand() {
+fn host_side_failures_are_not_reported_as_calls_or_a_trip() {
     let mut fixture = host();
     let own = Call { origin: Origin::Host, ..Call::of(Outcome::Failure) };
     for _ in 0..10 {
@@ -102,7 +102,7 @@ fn a_service_that_falls_silent_is_promised_no_longer() {
 }
 
 #[test]
-fn what_an_operator_lets_through_or_refuses_is_neither_promised_nor_told() {
+fn disabled_or_forced_open_service_publishes_no_digest_or_rate() {
     for action in [Action::Disable(local_override(None)), Action::ForceOpen(local_override(None))] {
         let mut fixture = host();
         for _ in 0..400 {
@@ -116,7 +116,7 @@ fn what_an_operator_lets_through_or_refuses_is_neither_promised_nor_told() {
 }
 
 #[test]
-fn a_service_that_only_measures_testifies_like_a_closed_one() {
+fn metrics_only_service_reports_like_a_closed_one() {
     let mut fixture = host();
     fixture.operate(S, Action::MetricsOnly(local_override(None)));
     fixture.calls(S, Outcome::Failure, 2);

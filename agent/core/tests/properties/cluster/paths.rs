@@ -1,4 +1,4 @@
-//! Paths where hosts judge together: a child that opens takes its outcomes out of what its ancestors testify.
+//! Paths in a cluster: when a child trips, its outcomes are removed from its ancestors' reports to the peers.
 
 use breaker_core::breaker::state::{Action, StateKind};
 use breaker_core::outcome::Outcome;
@@ -35,7 +35,7 @@ fn one_dead_instance_opens_on_all_hosts_and_not_the_service_it_is_of() {
 }
 
 #[test]
-fn what_a_child_takes_along_leaves_the_testimony_above_it_once() {
+fn tripped_childs_outcomes_leave_its_ancestors_reports_once() {
     let mut policy = without_ramp();
     policy.conditions.failure_threshold = Some(4);
     policy.conditions.error_rate = None;
@@ -71,7 +71,7 @@ fn one_child_that_fails_everywhere_never_opens_its_parent_for_the_others() {
             for (index, name) in ["p/a", "p/a", "p/a", "p/b"].into_iter().enumerate() {
                 if (at + 40 * host as u64 + 30 * index as u64).is_multiple_of(100) {
                     let outcome = if name == "p/a" { Outcome::Failure } else { Outcome::Success };
-                    assert!(world.hosts[host].call(name, outcome), "{name} is refused on host {host} at {at} ms");
+                    assert!(world.hosts[host].call(name, outcome), "{name} is rejected on host {host} at {at} ms");
                 }
             }
         }

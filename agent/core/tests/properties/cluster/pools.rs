@@ -334,5 +334,5 @@ impl Pools {
 const STEP: u64 = 2;
 const LONG_POLL: u64 = 8_000;
 
-/// The agent's defaults for the wait of an opening and for the shortest judged span.
+/// The agent's defaults for a cluster trip's recovery timeout and for the shortest judged span.
 const CLUSTER_TRIPS: (Duration, usize) = (Duration::from_millis(100), 0);

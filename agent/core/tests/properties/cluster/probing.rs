@@ -1,4 +1,4 @@
-//! Probes of an opening: which hosts send them, which do not, and what their outcomes mean.
+//! Probes of a cluster trip: which hosts send them, which do not, and what their outcomes mean.
 
 use std::time::Duration;
 
@@ -24,7 +24,7 @@ enum Demand {
     None,
 }
 
-/// A host in opening 1 whose Open is over, because it is for three peers.
+/// Returns a host in cluster trip 1. Its Open phase is over, because three peers report that theirs is.
 fn half_open_with(policy: Policy, demand: Demand) -> Fixture {
     let mut fixture = Fixture::with(policy, registry_settings(settings(50)));
     for peer in 1..=3 {
@@ -71,7 +71,7 @@ fn ends(fixture: &Fixture) -> Vec<bool> {
 }
 
 #[test]
-fn where_nobody_else_wants_it_the_first_ask_is_the_first_probe_and_the_second_waits_a_moment() {
+fn without_peer_demand_first_call_probes_and_second_waits() {
     let mut fixture = half_open();
     let permit = fixture.permit(S);
     let refusal = fixture.rejected(S);
@@ -99,10 +99,10 @@ fn enough_successes_of_whomever_close_it() {
 }
 
 #[test]
-fn a_probe_whose_lease_runs_out_has_failed_and_one_by_the_hosts_own_fault_or_cancelled_says_nothing() {
+fn expired_probe_fails_but_cancelled_or_host_side_failure_is_neutral() {
     let mut fixture = half_open();
     fixture.detached(S);
-    // The peers keep reporting the outage. Otherwise this host, which has no other calls, would leave the opening.
+    // The peers keep reporting the outage. Otherwise this host, which has no other calls, would leave the trip.
     for second in 1..=30 {
         fixture.at_ms(second * 1_000);
         (1..=3).for_each(|peer| tell(&mut fixture, peer, second + 1, Probes::default(), Demand::None));
@@ -117,11 +117,11 @@ fn a_probe_whose_lease_runs_out_has_failed_and_one_by_the_hosts_own_fault_or_can
     // The last probe took the turn of the cancelled one.
     let expected = Probes { claimed: 2, highest: 2, failed: 1, failures: 1, good: 0, fastest_us: None };
     assert_eq!(digest.participation.expect("in").probes, expected);
-    assert_eq!(digest.spans[6].calls, 0, "probes are no testimony");
+    assert_eq!(digest.spans[6].calls, 0, "probes are not reported as calls");
 }
 
 #[test]
-fn those_before_it_in_line_go_first_and_after_a_fifth_of_a_second_all_four_may() {
+fn host_waits_at_most_200_ms_for_its_turn_to_probe() {
     let mut fixture = half_open_with(without_ramp(), Demand::Some);
     let mut granted = None;
     for ms in 0..=200 {
@@ -135,7 +135,7 @@ fn those_before_it_in_line_go_first_and_after_a_fifth_of_a_second_all_four_may()
 
 // A probe claimed before those that succeeded may fail after them, and be heard of last where it is closed already.
 #[test]
-fn successes_of_one_who_closed_it_count_for_those_who_know_of_a_failure_before_them() {
+fn closed_hosts_successes_still_count_after_late_news_of_earlier_failure() {
     let mut fixture = half_open();
     let settled = Probes { claimed: 2, highest: 2, ..Probes::default() };
     tell(&mut fixture, 1, 2, settled, Demand::None);
@@ -155,7 +155,7 @@ fn successes_of_one_who_closed_it_count_for_those_who_know_of_a_failure_before_t
 }
 
 /// Returns the answer to a host's first acquire at 50 ms, when its next probe is due, after twenty failing peers have
-/// reported this stay and demand.
+/// reported this participation and demand.
 fn ask_beside(participation: Option<Participation>, demand: Demand) -> Answer {
     let mut fixture = half_open();
     // It adopts, and its probe is spent.
@@ -167,7 +167,7 @@ fn ask_beside(participation: Option<Participation>, demand: Demand) -> Answer {
 }
 
 #[test]
-fn who_wants_what_fails_stands_in_line_before_its_place_is_known_and_who_has_closed_it_does_not() {
+fn peers_with_demand_queue_for_probes_unless_they_have_closed() {
     let in_phase =
         |number, phase| Some(Participation { number, phase, age: Duration::ZERO, probes: Probes::default() });
     let waits = |participation, demand| !matches!(ask_beside(participation, demand), Answer::Granted(_));
@@ -179,7 +179,7 @@ fn who_wants_what_fails_stands_in_line_before_its_place_is_known_and_who_has_clo
 }
 
 #[test]
-fn what_failed_before_an_opening_was_closed_opens_nothing_and_what_fails_after_it_does() {
+fn only_failures_after_recovery_start_another_cluster_trip() {
     let mut fixture = half_open();
     fixture.call(S, Outcome::Success);
     // They have not been heard to be in it.

@@ -39,7 +39,7 @@ fn back(mut world: World) -> World {
 #[test]
 fn all_ramp_when_probes_were_good_and_close_after_some_seconds_of_all_calls() {
     let mut world = coming_back();
-    assert!((0..9).all(|host| world.number(host, S).is_none()), "the opening is left");
+    assert!((0..9).all(|host| world.number(host, S).is_none()), "all have left the cluster trip");
     let now = world.now.as_nanos() / 1_000_000;
     calls(&mut world, now + 10_000, 9, Outcome::Success);
     assert!((0..9).all(|host| world.state(host, S) == StateKind::Ramping), "all go, on probation");
@@ -48,7 +48,7 @@ fn all_ramp_when_probes_were_good_and_close_after_some_seconds_of_all_calls() {
 }
 
 #[test]
-fn who_begins_to_call_while_others_ramp_goes_along() {
+fn host_that_starts_calling_during_a_ramp_joins_it() {
     let mut world = coming_back();
     let now = world.now.as_nanos() / 1_000_000;
     calls(&mut world, now + 300, 10, Outcome::Success);

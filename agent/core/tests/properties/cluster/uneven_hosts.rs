@@ -16,7 +16,7 @@ fn first(hosts: usize, backend: Backend) -> impl Fn(usize) -> Backend + Copy {
 
 #[test]
 #[ignore = "needs an optimized build"]
-fn healthy_hosts_leave_the_opening_of_two_busy_ones() {
+fn healthy_hosts_leave_the_cluster_trip_of_two_busy_ones() {
     for fault in [Backend::Dead, Backend::Hanging(500)] {
         for (every_ms, shared_outage) in [(2_000, 0), (200, 5), (7_000, 5)] {
             let mut application = warmed_up(&[50, 50, every_ms, every_ms, every_ms]);

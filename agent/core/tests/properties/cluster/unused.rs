@@ -63,14 +63,14 @@ fn a_rare_caller_whose_calls_fail_keeps_its_breaker() {
 }
 
 #[test]
-fn an_idle_host_stays_in_an_opening_while_the_outage_lasts() {
+fn an_idle_host_stays_in_a_cluster_trip_while_the_outage_lasts() {
     let mut world = in_a_cluster_trip();
     others_call(&mut world, 200_000, Outcome::Failure);
     assert_eq!(world.number(IDLE, S), Some(1));
 }
 
 #[test]
-fn a_host_that_missed_the_end_of_an_opening_follows_later() {
+fn host_that_missed_the_end_of_a_cluster_trip_follows_later() {
     let mut world = in_a_cluster_trip();
     world.cut = (0..IDLE).flat_map(|host| [(host, IDLE), (IDLE, host)]).collect();
     others_call(&mut world, 40_000, Outcome::Success);
@@ -87,7 +87,7 @@ fn a_host_that_missed_the_end_of_an_opening_follows_later() {
 
 #[test]
 #[ignore = "needs an optimized build"]
-fn idle_hosts_do_not_keep_each_other_in_an_opening() {
+fn idle_hosts_do_not_keep_each_other_in_a_cluster_trip() {
     let mut world = in_a_cluster_trip();
     world.step_ms = 500;
     world.run_to(3_620_000, |_, _| {});
@@ -96,7 +96,7 @@ fn idle_hosts_do_not_keep_each_other_in_an_opening() {
 }
 
 #[test]
-fn an_override_that_ends_during_an_outage_leaves_an_idle_host_open_until_the_recovery() {
+fn idle_host_stays_open_if_its_override_ends_during_an_outage() {
     let mut world = world();
     world.hosts[IDLE].operate(S, Action::ForceOpen(local_override(Some(MonoTime::from_millis(5_000)))));
     others_call(&mut world, 30_000, Outcome::Failure);

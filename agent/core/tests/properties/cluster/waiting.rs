@@ -53,7 +53,7 @@ fn a_hang_takes_as_few_threads_as_if_calls_could_not_wait() {
 }
 
 #[test]
-fn a_known_pool_loses_as_few_threads_to_a_total_hang_and_no_call_to_a_slowdown() {
+fn known_pool_of_waiting_callers_limits_a_hang_but_tolerates_a_slowdown() {
     let usual = Load { rate: 10.0, threads: 64, knows_pool: true, ..WAITING };
     let seen = warmed_up(3, usual).run(Load { hanging: 1.0, ..usual }, 30_000);
     assert!(seen.threads <= 16, "{seen:?}");

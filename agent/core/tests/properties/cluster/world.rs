@@ -44,7 +44,7 @@ pub(crate) struct World {
     pub(crate) entered: Vec<(MonoTime, usize, String, u64)>,
 }
 
-/// These tests cover refusing and probing, so the ramp that would follow is off.
+/// These tests cover rejections and probes, so the ramp that would follow is off.
 pub(crate) fn without_ramp() -> Policy {
     Policy { ramp: RampPlan::Off, ..Policy::default() }
 }
@@ -276,7 +276,7 @@ pub(crate) fn keep_the_pace(probes: &[MonoTime]) -> bool {
     probes.windows(2).zip(waits).all(|(pair, wait)| pair[1].since(pair[0]) >= Duration::from_millis(wait - 10))
 }
 
-/// Room for all, and openings that half-open in time.
+/// Returns settings with room for all services and permits, in which open breakers become half-open on a timer.
 pub(crate) fn registry_settings(cluster: ClusterSettings) -> Settings {
     Settings { services_max: 1_000, permits_max: 1_000, open_ends: OpenEnds::InTime, index_seed: 3, cluster }
 }
