@@ -84,7 +84,7 @@ impl Host {
             };
             match answer {
                 Ok(()) => world.replied(cluster_override, Reply::Accepted),
-                Err(AskError::Failed(_)) => world.replied(cluster_override, Reply::Rejected),
+                Err(AskError::Failed(_)) => world.replied(cluster_override, Reply::Refused),
                 Err(_) => {}
             }
             answer

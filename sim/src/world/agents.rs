@@ -96,7 +96,7 @@ impl BreakerState {
     }
 
     /// Whether the breaker is in a local trip, or has been in one since `from`.
-    pub(crate) fn stood_since(&self, from: Duration) -> bool {
+    pub(crate) fn tripped_locally_since(&self, from: Duration) -> bool {
         self.is_tripped_locally() || self.last_local_trip.is_some_and(|last| last >= from)
     }
 

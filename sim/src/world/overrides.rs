@@ -34,7 +34,7 @@ pub enum Reply {
     /// It is recorded, even if some hosts have not confirmed it.
     Accepted,
     /// It must have no effect.
-    Rejected,
+    Refused,
 }
 
 impl OverrideRegister {
@@ -66,7 +66,7 @@ impl OverrideRegister {
     /// The orders on a path that were not refused, with their numbers, oldest first.
     pub(crate) fn on(&self, path: PathId) -> impl Iterator<Item = (usize, &ClusterOverride)> {
         self.all.iter().enumerate().filter(move |(_, cluster_override)| {
-            cluster_override.path == path && cluster_override.reply != Some(Reply::Rejected)
+            cluster_override.path == path && cluster_override.reply != Some(Reply::Refused)
         })
     }
 

@@ -53,7 +53,7 @@ impl Invariant for Warranted {
 fn may_fail(facts: &Facts, host: usize, path: PathId, window: Window) -> bool {
     let failed = |service: &PathId| facts.ledger.last(host, *service).failed.is_some_and(|at| window.has(at));
     facts.roster.covers(path).iter().any(failed)
-        || facts.agents.at(host, path).is_some_and(|breaker| breaker.stood_since(window.from))
+        || facts.agents.at(host, path).is_some_and(|breaker| breaker.tripped_locally_since(window.from))
         || (facts.truth.host(host).lives > 1 && window.has(facts.truth.host(host).since))
 }
 

@@ -33,7 +33,7 @@ fn shows(fixture: &Fixture, host: usize, state: State) -> &Fixture {
 #[test]
 fn force_open_is_a_cause_only_if_accepted_and_unexpired() {
     for (ms, reply, is_broken) in
-        [(10_000, Reply::Accepted, false), (11_000, Reply::Accepted, true), (1_000, Reply::Rejected, true)]
+        [(10_000, Reply::Accepted, false), (11_000, Reply::Accepted, true), (1_000, Reply::Refused, true)]
     {
         let fixture = operated(vec![]);
         order(&fixture, 0, Action::ForceOpen, Some(10), reply);
