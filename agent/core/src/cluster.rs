@@ -1,7 +1,9 @@
-//! The cluster's judgement as this host sees it. An agent that is alone is a cluster of one, which decides nothing.
+//! Decides when a service trips for the whole cluster, from this host's calls and its peers' reports. An agent without
+//! peers is a cluster of one, which never trips in this way.
 //!
-//! Reports of other hosts are kept in `peers`. `quorum` pools them, `decision` says what follows for a service, and
-//! `participant` takes the service through the opening. `outgoing` makes this host's own reports.
+//! `peers` stores the reports of other hosts, and `quorum` combines them into a *judgement*. `decision` derives an
+//! action from the judgement, and `participant` takes the service through the cluster trip. `outgoing` builds this
+//! host's own reports.
 //!
 //! Evidence fades and peers fall silent, so a judgement can change while nothing arrives. Only services where that is
 //! possible are judged again, every tenth of a second. An agent at rest does not wake for this.
@@ -44,14 +46,14 @@ pub use decision::ClusterDecision;
 pub use participant::{Participant, SideEffect};
 pub use settings::ClusterSettings;
 
-/// What an agent needs to judge together with others.
+/// The state that an agent needs to judge services together with its peers.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Cluster {
     pub(super) settings: ClusterSettings,
     pub(super) peers: Peers,
     pub(super) other_regions: OtherRegions,
     health: Health,
-    /// Whether it hears fewer than half of all hosts, itself among them.
+    /// Whether this host hears from fewer than half of all hosts, counting itself.
     is_isolated: bool,
     /// The number of the last digest.
     sequence: u64,
@@ -66,12 +68,12 @@ pub struct Cluster {
     pub(super) unwell: BTreeSet<SlotId>,
 }
 
-/// A service as the cluster sees it from here.
+/// This host's view of a service across the cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ClusterView {
     /// The current judgement.
     pub judgement: Judgement,
-    /// This host's latest opening, while it is still reported.
+    /// This host's latest cluster trip, for as long as it is reported to peers.
     pub cluster_trip: Option<ClusterTripView>,
     /// The newest digest of each peer, with its age now.
     pub peers: Vec<PeerReport>,
@@ -82,7 +84,7 @@ impl Cluster {
         Self { peers: Peers::new(settings.reach), settings, ..Self::default() }
     }
 
-    /// Judges a service by all that is known now.
+    /// Judges a service by all current evidence. Returns the action to take, if any.
     pub fn judge(&mut self, now: MonoTime, services: &mut Services, slot: SlotId) -> Option<ClusterDecision> {
         let service = services.at(slot);
         let is_alone = self.peers.of(&service.name).is_none() && self.settings.switches.quorum;
@@ -161,7 +163,7 @@ impl Cluster {
         callers.filter(|caller| !(caller.is_overridden() || self.settings.switches.sick_host && caller.is_outlier()))
     }
 
-    /// What other pools report of a service, if its policy declares it global.
+    /// Returns what other pools (regions of the fleet) report about a service, if its policy declares it global.
     fn outage_elsewhere(&self, now: MonoTime, service: &Service) -> Outage {
         if service.breaker.policy().is_global {
             self.other_regions.outage(now, &service.name)

@@ -1,5 +1,5 @@
-//! A fleet of pools. Each pool is a cluster that judges alone, and its *gateways* exchange summaries with those of the
-//! other pools.
+//! Links several clusters into a fleet. Each cluster is called a *pool* here, and usually covers one region. A pool
+//! judges alone, and its *gateways* exchange summaries with those of the other pools.
 //!
 //! `summary` condenses a pool's failure digests into a [`RegionReport`]. [`Fleet`] is a gateway's table of these reports.
 //! From it the gateway derives the [`Outages`] of global services, which every host keeps in `cluster/other_regions.rs`.
@@ -80,8 +80,9 @@ impl Fleet {
         self.reached.retain(|pool, at| !departed.contains(pool) && now.since(*at) < UNREACHABLE_SHOWN);
     }
 
-    /// The report of each pool that has a live gateway. The gateway that hears most of its pool speaks for it, so that
-    /// an isolated one hides nothing. Among equals, it is the one that knows of most trips.
+    /// The report of each pool that has a live gateway. The report comes from the gateway that hears the most hosts of
+    /// its pool, so that an isolated gateway hides nothing. In a tie, it comes from the one that reports the most
+    /// trips.
     pub fn pools(&self) -> BTreeMap<&str, &RegionReport> {
         let mut reports: Vec<_> = self.reports.values().filter(|report| self.live.contains(&report.gateway)).collect();
         reports.sort_by_key(|report| (report.hosts, report.services.iter().filter(|of| of.is_tripped).count()));
@@ -129,7 +130,7 @@ impl Fleet {
     }
 }
 
-/// Most gateways: four times those of 20 pools with three each.
+/// The most gateways that are stored: four times as many as 20 pools with three each have.
 pub const GATEWAYS_MAX: usize = 256;
 
 /// How long a pool that has disappeared is listed as unreachable.

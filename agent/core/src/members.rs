@@ -52,7 +52,7 @@ pub struct AgentInfo {
     /// Whether it links its pool with others.
     pub is_gateway: bool,
     pub reads_tagged_reports: bool,
-    /// Whether it knows of [`missing`] hosts. Earlier releases do not say.
+    /// Whether it has any [`missing`] hosts. `None` for earlier releases, which do not report this.
     pub misses_hosts: Option<bool>,
     /// Whether it lists a silent or stopped host that has no replacement.
     pub awaits_hosts: bool,

@@ -1,4 +1,4 @@
-//! How a service comes back: a few `probes` that the cluster shares, then a `ramp` up to all calls.
+//! The recovery of a tripped service: first a few `probes` that the cluster shares, then a `ramp` up to all calls.
 
 pub mod opaque_failures;
 pub mod probe_history;

@@ -1,9 +1,10 @@
 //! The bounded store of tracked services. A service is found by name or by its [`SlotId`].
 //!
 //! Creating a service creates its ancestors. A full store evicts the least recently used idle service: one that is
-//! Closed, and has no opening, permit or child. An Open breaker is evicted only if it is abandoned (`disuse`), or a
-//! flood of names could reset it. The eviction queue is lazy: only idle services enter it, and a use does not move them. At its head, a
-//! service that was used since is requeued, and one that is no longer idle is dropped until it is idle again.
+//! Closed, and has no cluster trip, permit or child. An Open breaker is evicted only if it is abandoned (`disuse`), or
+//! a flood of names could reset it. The eviction queue is lazy: only idle services enter it, and a use does not move
+//! them. At its head, a service that was used since is requeued, and one that is no longer idle is dropped until it is
+//! idle again.
 
 mod backlogs;
 mod blame;
@@ -59,14 +60,14 @@ pub struct Services {
     serial: u32,
     /// Slots freed by eviction since the registry last drained this list.
     pub vacated: Vec<SlotId>,
-    /// These are kept by name, so that an eviction forgives no debt.
+    /// The rate limits are stored by name, so that evicting a service does not reset its limit.
     pub rate_limits: RateLimits,
 }
 
 /// What every operation needs from outside.
 pub struct Context<'a> {
     pub now: MonoTime,
-    /// On whose behalf it is done.
+    /// The user on whose behalf the operation runs.
     pub caller: Caller,
     pub rng: &'a mut dyn Rng,
     pub policies: &'a dyn PolicyResolver,
@@ -74,7 +75,7 @@ pub struct Context<'a> {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Rejected {
-    /// The service that refuses: the one asked for or an ancestor.
+    /// The service that rejects the call: the one asked for, or an ancestor.
     pub service: ServiceName,
     pub refusal: Refusal,
 }
@@ -109,7 +110,7 @@ impl Services {
         self.slots.get(slot.index())?.as_ref()
     }
 
-    /// As [`Services::at`], to change it.
+    /// Like [`Services::at`], but mutable.
     pub fn at_mut(&mut self, slot: SlotId) -> &mut Service {
         self.slots[slot.index()].as_mut().expect("invariant: only slots of tracked services are kept")
     }

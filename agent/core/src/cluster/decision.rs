@@ -1,14 +1,15 @@
-//! Decides from the cluster's evidence whether a service enters an opening on this host.
+//! Decides from the cluster's evidence whether this host starts or joins a cluster trip of a service.
 //!
-//! The decision is a pure function of current knowledge ([`EligibleCallers::decide`]); `participant` applies it. There
-//! are three ways into an opening. By its own judgement a host starts one, or joins a peer's. Or it adopts one that
-//! enough peers are in. It enters none while it is overridden or its own calls succeed, and never re-enters a number it
-//! has left. The exception is an opening left without probes: the host rejoins it as soon as a call fails.
+//! The decision is a pure function of current knowledge ([`EligibleCallers::decide`]); `participant` applies it.
+//! Cluster trips are numbered, and there are three ways into one. If its own judgement trips, a host *starts* a new one
+//! or *joins* a peer's. Otherwise it *adopts* one that enough peers are in. A host enters no trip while it is
+//! overridden or its own calls succeed, and never re-enters a trip that it has left. The exception is a trip that it
+//! left without probes: the host rejoins that as soon as a call fails.
 //!
-//! If a global service has tripped in another pool, a few failures on two hosts suffice ([`Criteria::corroborated`]), and
-//! a host trips its own breaker on a short run of them.
+//! If a global service has tripped in another pool (a region of the fleet), a few failures on two hosts suffice
+//! ([`Criteria::corroborated`]), and a host trips its own breaker on a short run of failures.
 //!
-//! **Invariant:** a host moves to higher numbers only, and leaves the last one only by closing it.
+//! **Invariant:** a host only moves to trips with higher numbers, and leaves the last one only by closing it.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -35,11 +36,11 @@ pub(super) struct EligibleCallers<'a> {
     callers: Vec<CallingPeer<'a>>,
     /// This host's own evidence.
     own: Witness<'a>,
-    /// The opening it is in.
+    /// The cluster trip that this host is in.
     cluster_trip: Option<&'a ClusterTrip>,
-    /// Whether its own calls count.
+    /// Whether this host's calls count: it is neither overridden nor an outlier.
     is_fit: bool,
-    /// Whether its policy lets failures be tolerated, and whether its own are.
+    /// Whether the policy allows tolerating failures, and whether this host is tolerating them now.
     may_tolerate: bool,
     is_tolerating: bool,
     criteria: Criteria,
@@ -49,24 +50,24 @@ pub(super) struct EligibleCallers<'a> {
     tripped_pools: u32,
     numbers: TripNumbers,
     cutoff: Cutoff,
-    /// The openings that have a caller in them, this host included.
+    /// The numbers of the cluster trips that have a caller in them, this host included.
     occupied: BTreeSet<u64>,
 }
 
 /// The action that a judgement calls for.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ClusterDecision {
-    /// An opening is entered.
+    /// This host enters a cluster trip.
     Enter(TripEntry),
     /// The local breaker trips early because of peer reports.
     Trip(Reason),
-    /// Most of the others ramp, and this host has only begun to call.
+    /// This host joins the ramp that most peers are on, because it has only just begun to call the service.
     Ramp(SharedRamp),
-    /// The failures would trip a service that did not keep serving other calls.
+    /// The failures are tolerated. They would cause a trip if the service were not still serving other calls.
     Tolerate,
 }
 
-/// A ramp that most of the others are on.
+/// A ramp that most peers are on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SharedRamp {
     pub number: u64,
@@ -125,8 +126,8 @@ impl<'a> EligibleCallers<'a> {
         }
     }
 
-    /// Keeps the pooled rate from tripping until it has held for the policy's `sustained`. Returns since when it has
-    /// held. Standing hosts have already waited that long.
+    /// Keeps the pooled failure rate from causing a trip until it has lasted for the policy's `sustained`. Returns the
+    /// time since which it has lasted. Tripped hosts have already waited that long.
     pub(super) fn apply_sustained(&mut self, now: MonoTime, service: &Service) -> Option<MonoTime> {
         let sustained = service.breaker.policy().conditions.sustained?;
         let is_corroborated = || self.tripped_pools > 0 && self.judged_by(&self.criteria.corroborated()).trips;
@@ -157,9 +158,10 @@ impl<'a> EligibleCallers<'a> {
         Some(if service.breaker.works_in_part(now) { ClusterDecision::Tolerate } else { decision })
     }
 
-    /// Whether the failures after a recent opening are the peers' own: this host has none, and either it has succeeded
-    /// while most of them never recovered, or it has already followed them twice without one.
-    /// It then ignores them for the longest span, or it would enter each new opening and end it with its probes.
+    /// Whether the failures after a recent cluster trip affect only the peers. That is so if this host has no failures,
+    /// and either its calls have succeeded while most failing peers never recovered, or it has already followed them
+    /// into two trips without a failure of its own. It then ignores their failures for the longest span. Otherwise it
+    /// would enter each new trip, and end it with its own probes.
     fn has_recovered_alone(&self, service: &Service) -> bool {
         let has_succeeded = service.evidence.left_after_success || self.own.spans[SPANS - 1].calls > 0;
         let is_recent = self.cutoff.closed_ago < span(SPANS - 1);
@@ -220,8 +222,9 @@ impl<'a> EligibleCallers<'a> {
         minute.failed.saturating_sub(judged.failed) <= minute.calls / BACKGROUND_ONE_IN
     }
 
-    /// After a trip in another pool, a run of failures on a host that had none trips it. Pooled calls would take longer,
-    /// because their spans include the successes just before the outage.
+    /// Trips the local breaker if the service has tripped in another pool, and a run of calls fails on a host that had
+    /// hardly any failures before. Judging the pooled calls would take longer, because their spans include the
+    /// successes just before the outage.
     fn trip_on_first_failures(&self, service: &Service) -> Option<ClusterDecision> {
         let (run, minute) = (service.evidence.row, self.own.spans[SPANS - 1]);
         let are_first = self.own_calls(JUST_BEFORE).failed <= run
@@ -243,7 +246,8 @@ impl<'a> EligibleCallers<'a> {
         })
     }
 
-    /// An opening needs two callers and an authoritative cluster. Otherwise a host with failures trips its own breaker.
+    /// Trips after another pool has tripped. A cluster trip needs two callers and an authoritative cluster. Otherwise a
+    /// host with failures trips its own breaker.
     fn follow_other_regions(&self, judged: Judgement) -> Option<ClusterDecision> {
         let pools = self.tripped_pools;
         if self.authority == Authority::Authoritative && judged.callers as usize >= QUORUM_MIN {
@@ -256,7 +260,8 @@ impl<'a> EligibleCallers<'a> {
         Some(self.own_calls(judged.span)).filter(|own| own.failed > 0).map(|own| self.trip_after_other_regions(own))
     }
 
-    /// If peers may only accelerate a trip, at least two local calls must fail, at the threshold rate.
+    /// Trips the local breaker early, where peers may only accelerate a trip. At least two local calls must have
+    /// failed, at the threshold rate.
     fn trip_sooner(&self, judged: &Judgement) -> Option<ClusterDecision> {
         let own = self.own_calls(judged.span);
         let fails = self.criteria.threshold.is_reached_by(own.failed.into(), own.calls.into());
@@ -318,9 +323,9 @@ impl<'a> EligibleCallers<'a> {
             && !judge(&self.criteria, self.own.zone, &counted).trips
     }
 
-    /// Judges the calls since the first host entered this opening, over at least the judged span. That span alone
+    /// Judges the calls since the first host entered this cluster trip, over at least the judged span. That span alone
     /// sometimes has too few calls even on a busy host: if twelve hosts call a hundred times a second and eight cannot
-    /// reach the service, one or two of the other four would refuse it too.
+    /// reach the service, one or two of the other four would reject its calls too.
     fn judged_since(&self, number: u64, judged: &Judgement) -> Judgement {
         let been = self.been(number);
         let since = (0..SPANS).rev().find(|index| span(*index) <= been).unwrap_or_default();
@@ -348,9 +353,9 @@ impl<'a> EligibleCallers<'a> {
         Some(SharedRamp { number, share: ramps[ramps.len() / 2].1 })
     }
 
-    /// Returns the highest enterable opening with enough callers in it: a quorum, or two if local calls have failed
-    /// since it began or another pool has tripped. This host counts too if it is in a lower opening, returns to one
-    /// closed by hand, or is one of two callers and fails. Otherwise a cluster of two could never adopt.
+    /// Returns the highest enterable cluster trip with enough callers in it: a quorum, or two if local calls have
+    /// failed since it began or another pool has tripped. This host counts too if it is in a lower cluster trip,
+    /// returns to one closed by hand, or is one of two callers and fails. Otherwise a cluster of two could never adopt.
     fn to_adopt(&self) -> Option<u64> {
         let is_enough = |number: &u64| {
             let (there, all) = self
@@ -379,7 +384,7 @@ impl<'a> EligibleCallers<'a> {
         caller.status.zone.as_deref() == self.own.zone
     }
 
-    /// Whether own calls have failed since others entered this opening.
+    /// Whether this host's calls have failed at the threshold rate since peers entered this cluster trip.
     fn fails_since(&self, number: u64) -> bool {
         let been = self.been(number);
         let since = (self.criteria.shortest_span..SPANS).find(|index| span(*index) >= been).unwrap_or(SPANS - 1);
@@ -387,7 +392,7 @@ impl<'a> EligibleCallers<'a> {
         failed > 0 && self.criteria.threshold.is_reached_by(failed.into(), calls.into())
     }
 
-    /// Returns the opening to enter by this host's own judgement: the highest enterable one, or a new one.
+    /// Returns the cluster trip to enter by this host's own judgement: the highest enterable one, or a new one.
     fn to_enter(&self) -> (u64, WayIn) {
         let started = || (self.numbers.highest.saturating_add(1), WayIn::Started);
         self.enterable().next_back().map_or_else(started, |number| (number, WayIn::Joined))
@@ -404,12 +409,12 @@ impl<'a> EligibleCallers<'a> {
         TripEntry { number, how, hosts, judged, on_peer_reports, been: self.been(number), tripped_pools: 0 }
     }
 
-    /// The own calls of a span.
+    /// Returns this host's calls in the span of this length.
     fn own_calls(&self, length: Duration) -> Span {
         self.own.spans[usize::from(index_of(length))]
     }
 
-    /// Returns how long ago the first peer entered an opening.
+    /// Returns how long ago the first peer entered a cluster trip.
     fn been(&self, number: u64) -> Duration {
         let participations = self.callers.iter().filter_map(|caller| Some((caller.participation()?, caller.latest?.1)));
         let there = participations.filter(|(participation, _)| participation.number == number);
@@ -420,25 +425,26 @@ impl<'a> EligibleCallers<'a> {
         been.max().unwrap_or_default()
     }
 
-    /// Returns the occupied openings that are newer than this host's and not over, in ascending order.
+    /// Returns the cluster trips that have a caller in them, are newer than this host's and are not over, in ascending
+    /// order.
     fn enterable(&self) -> impl DoubleEndedIterator<Item = u64> + '_ {
         let own = self.cluster_trip.map(ClusterTrip::number);
         let is_over = |number: u64| self.criteria.switches.reentry && self.is_over(number);
         self.occupied.iter().copied().filter(move |number| Some(*number) > own && !is_over(*number))
     }
 
-    /// Whether an opening is over for this host.
+    /// Whether a cluster trip is over for this host.
     fn is_over(&self, number: u64) -> bool {
         let TripNumbers { left, closed, left_unprobed, .. } = self.numbers;
-        // Once one host has closed it the others soon will, though they have not said so yet. A host that is in an
-        // opening itself may still join them.
+        // Once one host has closed the trip, the others soon will, though they have not reported that yet. A host that
+        // is in a cluster trip itself may still join them.
         let others_close = self.cluster_trip.is_none() && number <= closed;
         // This host left it without probes, and its own calls have failed since.
         let goes_on = left_unprobed == Some(number) && self.own.spans[SPANS - 1].failed > 0;
         others_close || number <= left && !goes_on
     }
 
-    /// All live callers, this host included.
+    /// Returns the number of eligible callers, this host included.
     fn size(&self) -> usize {
         self.callers.len() + usize::from(self.is_fit)
     }
@@ -457,7 +463,7 @@ impl<'a> EligibleCallers<'a> {
     }
 }
 
-/// Failures are a pool's first if at most one in so many of its earlier calls failed.
+/// Failures count as a pool's first if at most one in this many of its earlier calls failed.
 const BACKGROUND_ONE_IN: u64 = 50;
 
 /// The consecutive failures that trip a host after another pool has tripped.

@@ -1,6 +1,7 @@
-//! The outages of global services in other pools, as a host's gateways have reported them.
+//! Stores the outages of global services in other pools (regions of the fleet), as this pool's gateways report them.
 //!
-//! Gateways repeat them every second, and they expire. So a pool that loses its gateways soon judges alone again.
+//! Gateways repeat their reports every second, and the reports expire. So a pool that loses its gateways soon judges
+//! alone again.
 
 use ::core::net::SocketAddr;
 use std::collections::BTreeMap;
@@ -10,14 +11,14 @@ use crate::name::ServiceName;
 use crate::recovery::ramp::Delays;
 use crate::time::MonoTime;
 
-/// A global service in the other pools.
+/// The state of a global service in the other pools.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Outage {
     /// The pools in which its breaker is open.
     pub tripped_pools: u32,
     /// The calls per 1,000 s that those pools and the recovering ones want to make.
     pub demand: u64,
-    /// The latest calls of their ramps.
+    /// The delays and failures of the latest calls in those pools' ramps.
     pub delays: Delays,
 }
 
@@ -36,7 +37,7 @@ impl OtherRegions {
         }
     }
 
-    /// The worst that any gateway has recently reported of a service.
+    /// Returns the worst outage of a service that any gateway has recently reported.
     pub fn outage(&self, now: MonoTime, service: &ServiceName) -> Outage {
         let recent = self.0.values().filter(|(at, _)| now.since(*at) < VALID_FOR);
         recent
@@ -52,7 +53,7 @@ impl OtherRegions {
     }
 }
 
-/// Two repetitions may be lost.
+/// How long a gateway's report is valid. It allows for the loss of two repetitions.
 const VALID_FOR: Duration = Duration::from_millis(3_500);
 
 /// Most gateways of one pool that a host listens to. They all report the same.

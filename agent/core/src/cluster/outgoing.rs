@@ -3,7 +3,7 @@
 //! A digest holds the state of a service and the host's own calls, never what peers reported. An alert is a digest that
 //! should not wait. A single failure raises one too, and the cluster's budget decides how far it travels.
 //!
-//! Second-hand evidence is never a vote, so hosts cannot keep an opening alive by echoing each other.
+//! Second-hand evidence is never a vote, so hosts cannot keep a cluster trip alive by echoing each other.
 
 use std::time::Duration;
 
@@ -100,7 +100,7 @@ impl Cluster {
         let since = service.breaker.since();
         let participation =
             service.reported_cluster_trip().map(|cluster_trip| cluster_trip.published(now, &service.breaker));
-        // Peers learn of failed health checks from the pings, and no local call backs this state.
+        // Peers learn of failed health checks separately, and no local call is evidence for this state.
         let by_checks = state == StateKind::Open && matches!(service.breaker.reason(), Some(Reason::ChecksFail { .. }));
         let overdue = service.may_limit() && service.is_wanted(now) && service.backlogs.are_overdue(now);
         let is_delayed = state == StateKind::Closed && now < service.backlogs.own_delay_until;
@@ -136,7 +136,7 @@ impl Cluster {
     }
 }
 
-/// Services that stopped calls come first where there is no room for all.
+/// Orders the digests: services that reject calls come first, in case there is no room for all.
 fn priority(digest: &FailureDigest) -> u8 {
     match digest.state {
         StateKind::Open => 0,

@@ -1,8 +1,8 @@
 //! Detects that this host is an outlier: its calls fail where others' succeed. An outlier's evidence is excluded.
 //!
-//! A broken network card, a full disk or a wrong clock makes every call of one host fail, so its report is honest
-//! but useless. The host diagnoses itself: for five seconds, at least three services and half of those it calls fail
-//! here but not on its peers. The rule is slow on purpose. Below 30 % of the callers such hosts can open nothing
+//! A broken network card, a full disk or a wrong clock makes every call of one host fail, so its report is honest but
+//! useless. The host diagnoses itself: for five seconds, at least three services and half of those it calls fail here
+//! but not on its peers. The rule is slow on purpose. Below 30 % of the callers such hosts cannot cause a cluster trip
 //! anyway, and a faster rule would discount the first hosts that see a real outage.
 //!
 //! Instances count as their top-level service, or one dead instance with breakers on three levels would count three
@@ -23,18 +23,18 @@ use crate::time::MonoTime;
 pub enum Health {
     #[default]
     Well,
-    /// It fails where others do not, not for long enough yet.
+    /// This host's calls fail where others' succeed, but not yet for long enough.
     Ailing { since: MonoTime },
     Outlier {
-        /// When it last failed where others do not.
+        /// When this host last had the symptoms.
         seen: MonoTime,
     },
 }
 
-/// On how many services a host fails.
+/// The evidence that this host is an outlier, as counts of services.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Symptoms {
-    /// Services it fails on and its peers do not.
+    /// The number of services that fail on this host but not on its peers.
     pub alone: usize,
     pub called: usize,
 }
@@ -102,8 +102,8 @@ impl Symptoms {
     }
 }
 
-/// Whether the service fails here and is in no opening. HalfOpen after failures still counts, or an outlier would seem
-/// well whenever its breakers probe.
+/// Whether the service fails here and is in no cluster trip. HalfOpen after failures still counts, or an outlier would
+/// seem well whenever its breakers probe.
 fn fails(now: MonoTime, service: &Service) -> bool {
     let part = &service.evidence;
     let seen = || part.spans.counted(now)[SEEN_IN];
@@ -128,7 +128,7 @@ pub(super) const SEEN_IN: usize = 4;
 /// and would keep the host an outlier for as long.
 const CALLED_IN: usize = 6;
 
-/// Fewest own failures by which a service fails here.
+/// The fewest local failures for a service to count as failing on this host.
 const FAILURES_MIN: u32 = 2;
 
 /// How long the symptoms must last.
@@ -162,7 +162,7 @@ mod tests {
     }
 
     #[test]
-    fn it_takes_five_seconds_without_a_break_to_be_sick_and_one_to_be_well() {
+    fn outlier_status_begins_after_five_seconds_and_ends_after_one() {
         let mut health = Health::default();
         assert_eq!(health.look(at(0), ILL), None);
         assert_eq!(health.look(at(4_000), Symptoms::default()), None);

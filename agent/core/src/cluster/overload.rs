@@ -1,4 +1,4 @@
-//! What a quorum of peers reports about overdue calls and overload.
+//! Evaluates the peers' reports of overdue calls and overload, and decides whether this host joins their ramp.
 
 use std::time::Duration;
 
@@ -46,7 +46,7 @@ impl Cluster {
         if Scope::of(zone.callers as usize, all.callers as usize) == Scope::Zone { zone } else { all }
     }
 
-    /// Returns the number of peers with overdue calls, and their quorum if they are one.
+    /// Returns the number of peers with overdue calls, and the details if they form a quorum.
     pub(crate) fn overdue_peers(&self, now: MonoTime, service: &Service) -> (u32, Option<OverduePeers>) {
         let authority = self.settings.authority_over(service.breaker.policy());
         let votes = self.votes(now, service, |digest, _| digest.flags.overdue && authority != Authority::Advisory);
@@ -59,7 +59,7 @@ impl Cluster {
         (votes.hosts, (self.settings.switches.overdue_peers && votes.are_quorum()).then_some(peers))
     }
 
-    /// The successes a second of this host and of the peers that report failures, over the last four seconds.
+    /// Returns the successes per second over the last four seconds, of this host and of the peers that report failures.
     pub(crate) fn answer_rate(&self, now: MonoTime, service: &Service) -> u32 {
         let peers =
             self.peer_digests(now, &service.name).map(|(digest, age)| aged_span(&digest.spans, FOUR_SECONDS, age));
@@ -73,7 +73,8 @@ impl Cluster {
         self.peer_digests(now, &service.name).any(|(digest, _)| digest.flags.overloaded || digest.flags.overdue)
     }
 
-    /// Returns where to join the peers' ramp, if this host's calls are delayed too, or it has just begun to call.
+    /// Returns the starting point for joining the peers' ramp, if this host's calls are delayed too, or it has just
+    /// begun to call.
     pub(crate) fn shared_overload(&self, now: MonoTime, service: &Service) -> Option<OverloadEntry> {
         let authority = self.settings.authority_over(service.breaker.policy());
         let has_just_left =
@@ -83,7 +84,7 @@ impl Cluster {
         if authority == Authority::Advisory || votes.hosts == 0 || !self.settings.switches.shared_overload {
             return None;
         }
-        // A host that slows down alone cannot empty a queue, and would take it for the service's latency.
+        // A host that slows down alone cannot empty a queue, and would mistake it for the service's latency.
         let is_draining = self.peer_digests(now, &service.name).any(|(of, _)| of.flags.overloaded && of.ramp.is_some());
         let queued = service.backlogs.overload(now, |backlog| backlog.queued(now)).filter(|_| is_draining);
         if queued.is_some() || has_just_left {
@@ -115,8 +116,9 @@ impl Cluster {
     }
 }
 
-/// Hosts leave their ramps at different times, and must not pull each other back in.
+/// How long after leaving a ramp a host ignores the peers' quorum. Hosts leave their ramps at different times, and must
+/// not pull each other back in.
 const REJOIN_AFTER: Duration = Duration::from_secs(30);
 
-/// The index of a span.
+/// The index of the four-second span.
 const FOUR_SECONDS: usize = 4;

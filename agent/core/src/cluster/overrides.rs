@@ -8,8 +8,8 @@
 //! at the same moment on all hosts, whatever their wall clocks say. A downtime is measured by the wall clock, so an age
 //! that includes one is checked against the cluster time.
 //!
-//! A command for one host takes part in the same ordering: it stands until a later override arrives. A deploy has a
-//! register of its own. It changes no state and revokes nothing.
+//! A command for one host takes part in the same ordering: it applies until a later override arrives. A deploy has a
+//! register of its own. A deploy changes no state and revokes nothing.
 
 pub mod clocks;
 mod cluster_override;
@@ -162,7 +162,7 @@ impl OverrideRegister {
         self.shards.iter_mut().for_each(|shard| shard.correct_ages(now, cluster_ms));
     }
 
-    /// The changes that this host has yet to apply. Each stays until it is passed to [`OverrideRegister::settle`].
+    /// The changes that this host has yet to apply. Each is pending until it is passed to [`OverrideRegister::settle`].
     pub fn pending(&self, now: MonoTime) -> Vec<(Subject, Effect)> {
         let effect = |shard: &Shard, subject: &Subject| {
             let entry = shard.entries.get(subject);
@@ -278,7 +278,7 @@ impl OverrideRegister {
     }
 
     /// Drops what a host has brought from another cluster, and returns the number of overrides that end. Local commands
-    /// stay.
+    /// are kept.
     pub fn leave_cluster(&mut self, now: MonoTime) -> usize {
         let in_force = self.entries(now).filter(ClusterOverride::is_in_force).count();
         for shard in &mut self.shards {
@@ -382,7 +382,7 @@ const NUMBER_MAX: u64 = 1 << 48;
 /// How long a force-close or reset also closes a breaker that opened by itself.
 const RELEASE_FRESH: Duration = Duration::from_secs(10);
 
-/// The age up to which the estimate from heartbeats is good enough to place a command in time.
+/// The age up to which the estimate from heartbeats is good enough to tell when a command was issued.
 const JUST_ISSUED: Duration = Duration::from_secs(5);
 
 /// Hosts that publish an override for agents without the register, besides the one that issued it.

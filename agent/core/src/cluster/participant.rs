@@ -1,4 +1,5 @@
-//! One service's way through an opening on this host: it enters, stays Open, shares probes, leaves, and ramps.
+//! Takes one service through a cluster trip on this host: it enters the trip, stays Open, shares probes with its peers,
+//! leaves the trip, and ramps.
 //!
 //! Each method changes that one service only, and leaves a list of [`SideEffect`]s. The registry carries them out,
 //! because they also concern the service's ancestors, its deadline and the peers.
@@ -26,7 +27,7 @@ use crate::services::cluster_trip::{ClusterTrip, TripEntry};
 use crate::services::own_probes::is_good_probe;
 use crate::time::MonoTime;
 
-/// A service with the cluster that it takes part in, for the time of one operation.
+/// A service and its cluster, borrowed for one operation.
 pub struct Participant<'a> {
     pub cluster: &'a mut Cluster,
     pub service: &'a mut Service,
@@ -38,14 +39,14 @@ pub struct Participant<'a> {
 /// A side effect for the registry to carry out.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum SideEffect {
-    /// The breaker moved with the opening. Without a notice only its times changed.
+    /// The breaker changed as part of a cluster trip. If there is no notice, only its times changed.
     Shared(Option<Notice>),
-    /// The breaker moved outside an opening.
+    /// The breaker changed outside a cluster trip.
     Own(Option<Notice>),
-    /// A step of the opening, for watchers.
+    /// A step of the cluster trip, for watchers.
     Step(ClusterNotice),
     Alert(Urgency),
-    /// The service has no opening any more, and may be evicted.
+    /// The service has no cluster trip any more, and may be evicted.
     Released,
 }
 
@@ -99,7 +100,7 @@ impl Participant<'_> {
         }
     }
 
-    /// Leaves the opening a service is in, because it is back.
+    /// Leaves the cluster trip because the service has recovered.
     fn leave(&mut self, reason: Reason) {
         let Some(cluster_trip) = self.service.cluster_trip_mut() else { return };
         let (number, fastest) = (cluster_trip.number(), cluster_trip.probes.fastest());
@@ -123,7 +124,8 @@ impl Participant<'_> {
         self.changes.push(SideEffect::Shared(notice));
     }
 
-    /// Leaves the opening on this host's evidence alone. It continues for the peers, so they are not told that it closed.
+    /// Leaves the cluster trip on this host's evidence alone. It continues for the peers, so they are not told that it
+    /// closed.
     fn leave_alone(&mut self, reason: Reason) {
         self.leave(reason);
         self.service.breaker.ramp_apart();
@@ -148,7 +150,7 @@ impl Participant<'_> {
         }
     }
 
-    /// Leaves the opening because an operator or a timer closed the service. Peers are not told that it closed.
+    /// Leaves the cluster trip because an operator or a timer closed the service. Peers are not told that it closed.
     pub fn leave_by_hand(&mut self, reason: Reason) {
         self.service.evidence.forget();
         self.cluster.peers.close_by_hand(self.now, &self.service.name);
@@ -160,7 +162,7 @@ impl Participant<'_> {
         self.changes.push(SideEffect::Released);
     }
 
-    /// Closes a service that has no calls to probe with. Peers are not told that its opening closed.
+    /// Closes a service that has no calls to probe with. Peers are not told that the cluster trip closed.
     pub fn close_unused(&mut self, reason: Reason) {
         if let Some(cluster_trip) =
             self.service.evidence.cluster_trip.take().filter(|cluster_trip| !cluster_trip.is_closed())
@@ -172,7 +174,7 @@ impl Participant<'_> {
         self.changes.push(SideEffect::Own(self.service.breaker.close_unused(self.now, reason)));
     }
 
-    /// Applies the opening's timers.
+    /// Applies the cluster trip's timers.
     pub fn expire(&mut self) {
         if self.service.reported_until().is_some_and(|until| until <= self.now) {
             self.service.evidence.cluster_trip = None;
@@ -185,7 +187,7 @@ impl Participant<'_> {
         }
     }
 
-    /// Rejoins the opening when an override expires, unless the opening is known to be closed.
+    /// Rejoins the cluster trip when an override expires, unless the cluster trip is known to be closed.
     pub fn resume(&mut self) {
         let held_until = self.service.breaker.state().local_override().and_then(|local_override| local_override.until);
         let is_over = held_until.is_some_and(|until| until <= self.now);
@@ -195,7 +197,7 @@ impl Participant<'_> {
             return;
         }
         if cluster_trip.number() <= numbers.closed.max(numbers.left) {
-            // Nothing else would end this stay, and it would keep the service from being evicted.
+            // Nothing else would end this participation, and it would keep the service from being evicted.
             self.service.evidence.cluster_trip = None;
             return;
         }
@@ -205,7 +207,7 @@ impl Participant<'_> {
         self.changes.push(SideEffect::Shared(notice));
     }
 
-    /// Begins shared probing if the opening's Open has expired.
+    /// Begins shared probing if the cluster trip's Open period has ended.
     fn half_open_if_over(&mut self) {
         let Some(change) = self.service.breaker.probe_together(self.now) else { return };
         let number = self.service.cluster_trip().map_or(0, ClusterTrip::number);
@@ -274,11 +276,11 @@ impl Participant<'_> {
         sample.map_or(Disposition::Answered, Disposition::Probe)
     }
 
-    /// Merges a peer's probe results for this host's opening.
+    /// Merges a peer's probe results for this host's cluster trip.
     pub fn learn(&mut self, peer_report: &PeerReport) {
         let Some(participation) = &peer_report.digest.participation else { return };
         let cluster_trip = self.service.evidence.cluster_trip.as_mut();
-        // After closing too: others may still need our successes.
+        // This applies after closing too, because peers may still need this host's successes.
         if let Some(cluster_trip) = cluster_trip.filter(|cluster_trip| cluster_trip.number() == participation.number) {
             cluster_trip.probes.learn(self.now, &participation.probes);
             if peer_report.digest.flags.thawed {
@@ -288,7 +290,7 @@ impl Participant<'_> {
         }
     }
 
-    /// Leaves the opening once enough probes have succeeded, of all hosts or of this one, and its waits are over.
+    /// Leaves the cluster trip once enough probes have succeeded, of all hosts or of this one, and its waits are over.
     fn decide_by_probes(&mut self) {
         let (policy, may_leave_alone) = (self.service.breaker.policy(), self.cluster.settings.switches.own_probes);
         let needed = policy.half_open.verdict.probes();
@@ -355,7 +357,7 @@ impl Participant<'_> {
     }
 }
 
-/// An opening that begins this soon after the last one probably has the same cause.
+/// A cluster trip that begins this soon after the last one probably has the same cause.
 const RELATED_WITHIN: Duration = Duration::from_secs(120);
 
 /// The shortest time between ramp reports: every third check, so five or six a second.

@@ -5,8 +5,8 @@
 //! undercounted. A higher incarnation replaces everything from the previous one.
 //!
 //! A peer counts for three seconds after its last message was processed (six rounds if gossip is slower), and stays
-//! known for a minute. Its reports are kept while it is known; spans fade with age, stays in openings do not. Alerts
-//! are never withdrawn, so they expire after a minute unless the state plane confirms them.
+//! known for a minute. Its reports are kept while it is known; spans fade with age, but a participation in a cluster
+//! trip does not. Alerts are never withdrawn, so they expire after a minute unless the state plane confirms them.
 //!
 //! Hosts and reports are bounded. At a limit, new entries are dropped and counted, but existing ones are still
 //! updated.
@@ -33,7 +33,7 @@ pub struct Peers {
     services: BTreeMap<ServiceName, ServiceReports>,
     peer_reports: usize,
     dropped: u64,
-    /// Services without reports, kept only for their opening numbers.
+    /// Services without reports, kept only for their trip numbers.
     quiet: VecDeque<ServiceName>,
 }
 
@@ -46,12 +46,12 @@ pub struct PeerTimeouts {
     pub known_for: Duration,
 }
 
-/// How a report came.
+/// How a report arrived.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Channel {
-    /// By an alert: its host need not keep it on the state plane.
+    /// In an alert. Its sender may never publish it on the state plane.
     Alert,
-    /// By the state plane, where it will be withdrawn.
+    /// On the state plane, where its sender will also withdraw it.
     State,
 }
 
@@ -63,7 +63,7 @@ impl Peers {
     /// Stores a peer's report. Returns whether it was new.
     pub fn receive(&mut self, now: MonoTime, peer_report: &PeerReport, way: Channel) -> bool {
         let made = Moment::before(now, peer_report.age);
-        // An impossibly high number is a lie or a fault, and no later opening could exceed it.
+        // An impossibly high number is a lie or a fault, and no later cluster trip could exceed it.
         if peer_report
             .digest
             .participation
@@ -168,7 +168,7 @@ impl Peers {
         self.hosts.get(host)?.returned
     }
 
-    /// Whether fewer than half of the cluster are heard, this host among them.
+    /// Whether this host hears from fewer than half of the cluster, counting itself.
     pub fn reaches_few(&self, now: MonoTime) -> bool {
         let known = self.hosts.values().filter(|host| host.is_reachable(now, self.reach.known_for));
         let reachable = self.hosts.values().filter(|host| host.is_reachable(now, self.reach.reachable_for));
@@ -188,14 +188,14 @@ impl Peers {
         &mut self.services.entry(service.clone()).or_default().numbers
     }
 
-    /// An operator has closed a service by hand.
+    /// Records that an operator has closed a service.
     pub fn close_by_hand(&mut self, now: MonoTime, service: &ServiceName) {
         if let Some(of_service) = self.services.get_mut(service) {
             of_service.numbers.close_by_hand(now);
         }
     }
 
-    /// Returns the recently heard callers of a service in order of id, including sick and overridden ones.
+    /// Returns the recently heard callers of a service in order of id, including outliers and overridden hosts.
     pub fn callers(&self, now: MonoTime, service: &ServiceName) -> impl Iterator<Item = CallingPeer<'_>> + use<'_> {
         let reports = self.services.get(service).into_iter().flat_map(ServiceReports::reports);
         // Every reporter is in `hosts`, and both maps have the same order.
@@ -259,7 +259,7 @@ impl Peers {
         }
     }
 
-    /// Forgets a service without reports, but keeps its opening numbers while there is room.
+    /// Forgets a service without reports, but keeps its trip numbers while there is room.
     fn tidy(&mut self, service: &ServiceName) {
         let Some(known) = self.services.get_mut(service).filter(|known| known.is_quiet()) else { return };
         if known.numbers == TripNumbers::default() {
@@ -302,13 +302,14 @@ pub const KNOWN_FOR_MIN: Duration = Duration::from_secs(60);
 /// Most reports kept: 200 failing services on 500 hosts; about 400 bytes each, 40 MB.
 pub const PEER_REPORTS_MAX: usize = 100_000;
 
-/// Most hosts heard of: twice what gossip's own messages can carry.
+/// The most hosts that are stored: twice as many as gossip's own messages can carry.
 pub const HOSTS_MAX: usize = 2_048;
 
-/// Most services kept for nothing but the numbers of their openings: more than an agent tracks; about 2 MB.
+/// The most services that are kept only for their trip numbers. That is more than an agent tracks, and takes about 2
+/// MB.
 pub const QUIET_MAX: usize = 16_384;
 
-/// Highest number of an opening that is accepted: one a millisecond for 8,000 years.
+/// The highest trip number that is accepted. It allows one trip a millisecond for 8,000 years.
 pub const NUMBER_MAX: u64 = 1 << 48;
 
 #[cfg(test)]

@@ -1,25 +1,25 @@
 //! Decides whether the pooled calls of a service's callers trip it. This is a pure function of their reports, the age
 //! of each, and the criteria.
 //!
-//! **The rule.** On the shortest span whose pooled calls reach the minimum the service fails if there are
-//! `threshold x calls + 1.5 x sqrt(calls)` failures, found by enough hosts. The root is three standard deviations of
-//! what chance adds at a threshold of one half; without it a service with 30 % errors opens many times a day. At high
-//! thresholds calls cannot fail that often: there the margin is three quarters of what is left. A shorter span trips too
-//! where so many calls have failed that good ones up to the minimum would change nothing.
-//! The shortest sufficient span trips a busy service within a quarter of a second, and still works for one that is
-//! called once a minute. No fixed window can do both.
+//! **The rule.** The judgement uses the shortest span whose pooled calls reach the minimum. The service trips if that
+//! span has `threshold x calls + 1.5 x sqrt(calls)` failures, and enough hosts find it failing. The second term is a
+//! margin of three standard deviations at a threshold of one half; without it, a service with 30 % errors trips many
+//! times a day. At high thresholds that many failures would be impossible, so the margin is at most three quarters of
+//! the calls above the threshold. A shorter span trips too if so many calls have failed that filling it up to the
+//! minimum with successes would change nothing. Using the shortest sufficient span trips a busy service within a
+//! quarter of a second, and still works for one that is called once a minute. No fixed window can do both.
 //!
-//! **Enough hosts** are 30 % of all callers, and two at least. In a short span few callers of a quiet service have a
-//! call at all. So a host that calls once in four spans counts as four, up to a fifth of those needed; one that calls
-//! in each span, or whose own breaker is open, counts as one. (A quorum of only the hosts expected to call would let
-//! two busy outliers of ten decide for all.) Hosts whose own breaker is Open on the service's failures suffice
-//! without a rate: two hosts that call ten times a second both trip before their calls are enough to judge by, and
-//! would come back one by one, up to 20 s later.
+//! **Enough hosts** means 30 % of all callers, and at least two. In a short span, few callers of a quiet service make
+//! any call. So a host that calls once in four spans counts as four hosts, up to a fifth of those needed. A host that
+//! calls in each span, or whose own breaker is open, counts as one. (A quorum of only the hosts expected to call would
+//! let two busy outliers of ten decide for all.) A quorum of hosts whose own breakers have tripped on the service's
+//! failures suffices without a failure rate. Otherwise two hosts that call ten times a second would both trip before
+//! they had enough calls to judge by, and would recover separately, up to 20 s later.
 //!
 //! **Scope:** the callers in this host's zone if there are at least three, so that a zone's outage stays there;
 //! otherwise all.
 //!
-//! There is no floating point, so hosts with the same reports reach the same result. `pool` computes the sums.
+//! There is no floating point, so hosts with the same reports reach the same result. `combined` computes the sums.
 
 mod combined;
 
@@ -38,13 +38,13 @@ pub struct Witness<'a> {
     pub spans: Spans,
     pub age: Duration,
     pub zone: Option<&'a str>,
-    /// How often it calls, in calls per 1,000 s; 0 if it does not say.
+    /// The caller's rate, in calls per 1,000 s; 0 if it publishes none.
     pub rate: u32,
-    /// Its own breaker is Open, by the service's failures.
+    /// Whether the caller's own breaker is Open because of the service's failures.
     pub tripped: bool,
-    /// It is in an opening and makes no calls, so its silence does not imply successes.
+    /// Whether the caller is in a cluster trip. It then makes no calls, so its silence does not imply successes.
     pub in_cluster_trip: bool,
-    /// It is this host, so its counts are complete.
+    /// Whether the caller is this host, whose counts are complete.
     pub myself: bool,
 }
 
@@ -52,7 +52,7 @@ pub struct Witness<'a> {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Criteria {
     pub threshold: Rate,
-    /// Whether the pooled rate can trip. Otherwise it takes a quorum of standing hosts.
+    /// Whether the pooled rate can trip. Otherwise it takes a quorum of tripped hosts.
     pub trips_by_rate: bool,
     /// Fewest pooled calls for which a rate is defined.
     pub minimum: u64,
@@ -63,7 +63,8 @@ pub struct Criteria {
     pub is_corroborated: bool,
 }
 
-/// Judges, on a host of this zone: over the zone if it has enough callers, else over all.
+/// Judges a service for a host in `zone`. Only that zone's callers count if there are enough of them, and otherwise
+/// all.
 pub fn judge(criteria: &Criteria, zone: Option<&str>, witnesses: &[Witness<'_>]) -> Judgement {
     let mut witnesses: Vec<&Witness<'_>> = witnesses.iter().filter(|witness| witness.is_caller()).collect();
     let here = witnesses.iter().filter(|witness| witness.zone == zone).count();
@@ -76,7 +77,7 @@ pub fn judge(criteria: &Criteria, zone: Option<&str>, witnesses: &[Witness<'_>])
     let (failing, tripped) = (callers.failing(index), callers.tripped(index));
     let by_rate = criteria.trips_by_rate && combined.failed >= failed_needed && failing.is_reached();
     let Quorum { hosts, needed } = if !by_rate && tripped.is_reached() { tripped } else { failing };
-    // Standing hosts say nothing about the last moments, in which even a busy host may have had too few calls.
+    // Tripped hosts say nothing about the last moments, in which even a busy host may have had too few calls.
     let is_good = callers.first_hand_good(index) || !by_rate && callers.has_only_successes(index.max(RECENT));
     Judgement {
         trips: by_rate || tripped.is_reached(),
@@ -119,14 +120,14 @@ impl Criteria {
         let left = calls.saturating_mul(MILLION).saturating_sub(at_threshold);
         // 1.5 x sqrt(calls), in thousandths.
         let root = calls.saturating_mul(2_250_000).isqrt();
-        // In an hour of 20 % and of 30 % errors, a model of twenty hosts opened 28 and 827 times without the margin, and
-        // never with it.
+        // In an hour of 20 % and of 30 % errors, a model of twenty hosts tripped 28 and 827 times without the margin,
+        // and never with it.
         let margin = if self.switches.margin { root.saturating_mul(1_000).min(left / 4 * 3) } else { 0 };
         at_threshold.saturating_add(margin).div_ceil(MILLION)
     }
 }
 
-/// The span of a quarter of a second.
+/// The index of the quarter-second span.
 const RECENT: usize = 2;
 
 /// Fewest callers for a zone to be judged on its own.
@@ -135,7 +136,7 @@ const ZONE_MIN: usize = 3;
 /// The share of all callers that must find a service failing.
 const QUORUM_PERCENT: usize = 30;
 
-/// One host never decides for others.
+/// The smallest quorum. One host never decides for others.
 pub const QUORUM_MIN: usize = 2;
 
 /// Counts are compared in millionths.

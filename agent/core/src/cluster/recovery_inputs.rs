@@ -1,9 +1,10 @@
-//! What peers contribute to a recovery: whose turn it is to probe, their health and demand, and the delays in their ramps.
+//! Derives the inputs of a recovery from peer reports: whose turn it is to probe, the peers' health and demand, and the
+//! delays in their ramps.
 //!
-//! Probes are a budget of the whole cluster. The next one goes to a real call on the host that is first in the order of
-//! probers, among those in the same opening whose callers want it; should that one not take it, twice as many hosts may every
-//! tenth of a second. That favours busy hosts, so one that has had no probe for long takes one out of turn. An outlier
-//! gets only those.
+//! The whole cluster shares one budget of probes. The hosts that are in the same cluster trip and have demand are
+//! ranked, and the next probe goes to a real call on the first of them. If that host does not take it, twice as many
+//! hosts become eligible every tenth of a second. That favours busy hosts, so a host that has had no probe for a long
+//! time takes one out of turn. An outlier only probes out of turn.
 
 use std::time::Duration;
 
@@ -67,8 +68,9 @@ impl Cluster {
         self.settings.switches.own_probes.then(|| cluster_trip.own.granted_at.map_or_else(first, |at| at + interval))
     }
 
-    /// Whether the service has asked a quorum of callers to wait. Fewer may have rate limits of their own. Even a quorum
-    /// may, so it binds this host for no longer than one wait can last.
+    /// Whether this host holds back its probes because the service has asked a quorum of callers to wait. Fewer callers
+    /// may have hit rate limits of their own. That is possible even for a quorum, so this host holds back no longer
+    /// than one wait can last.
     pub(crate) fn waits_with_peers(&self, now: MonoTime, service: &Service, cluster_trip: &ClusterTrip) -> bool {
         let policy = service.breaker.policy();
         let unprobed_for = cluster_trip.own.granted_at.map_or(cluster_trip.been(now), |at| now.since(at));
@@ -78,7 +80,7 @@ impl Cluster {
         self.votes(now, service, |digest, age| digest.flags.waiting && age < policy.recovery_timeout).are_quorum()
     }
 
-    /// Whether a peer may take the next probe. It must have demand, and be in this opening or failing and about to
+    /// Whether a peer may take the next probe. It must have demand, and be in this cluster trip or failing and about to
     /// enter it.
     fn may_probe(&self, caller: CallingPeer<'_>, cluster_trip: &ClusterTrip) -> bool {
         let Some((latest, _)) = caller.latest.filter(|_| !caller.is_overridden()) else { return false };
@@ -92,8 +94,8 @@ impl Cluster {
         wanted && !advisory && !waiting && is_there
     }
 
-    /// How a service fares on the peers that call it. Peers without recent calls say nothing, or idle hosts would keep
-    /// each other open.
+    /// Returns a service's health on the peers that call it. Peers without recent calls are ignored, or idle hosts
+    /// would keep each other open.
     pub(crate) fn health_elsewhere(&self, now: MonoTime, service: &Service) -> Elsewhere {
         let (mut healthy, mut failing, mut in_cluster_trip) = (0, 0, 0);
         for caller in self.fit_callers(now, &service.name) {

@@ -12,14 +12,14 @@ use crate::switches::RuleSwitches;
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ClusterSettings {
     pub me: HostId,
-    /// The failure domain it is in.
+    /// The failure domain that this host is in.
     pub zone: Option<Arc<str>>,
     /// A hash of the cluster's name, so that all its hosts compute the same hashed orders.
     pub seed: u64,
     pub authority: Authority,
     /// The shortest span judged: an index into the spans.
     pub shortest_span: usize,
-    /// How long an opening is Open.
+    /// How long a cluster trip stays Open.
     pub recovery_timeout: Duration,
     /// How long a silent peer still counts.
     pub reach: PeerTimeouts,
@@ -34,7 +34,7 @@ impl ClusterSettings {
         policy.authority.unwrap_or(self.authority)
     }
 
-    /// How long an opening of a service with this policy is Open.
+    /// Returns how long a cluster trip stays Open for a service with this policy.
     pub fn recovery_timeout_of(&self, policy: &Policy) -> Duration {
         policy.cluster_recovery_timeout.unwrap_or(self.recovery_timeout)
     }

@@ -8,7 +8,7 @@ use std::time::Duration;
 use super::quorum::{Criteria, Witness};
 use crate::calls::spans::{Span, aged_span, span};
 
-/// Returns a witness whose calls count as answered.
+/// Returns a witness whose failed calls count as successes.
 pub(super) fn without_failures(witness: Witness<'_>) -> Witness<'_> {
     Witness { spans: witness.spans.map(|calls| Span { failed: 0, ..calls }), ..witness }
 }
@@ -23,8 +23,9 @@ pub(super) fn have_successes_stopped(criteria: &Criteria, witnesses: &[Witness<'
     })
 }
 
-/// The spans of a quarter of a second, one second and four seconds.
+/// The indices of the spans of a quarter of a second, one second and four seconds.
 const SPANS: [usize; 3] = [2, 3, 4];
 
-/// Sixteen hosts reach this in the first of those spans, and four in the second.
+/// The time without a success, summed over the failing hosts, after which a service counts as dead. Sixteen hosts reach
+/// it in a quarter of a second, and four hosts in one second.
 const POOLED_SILENCE: Duration = Duration::from_secs(4);

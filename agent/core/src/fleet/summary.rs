@@ -11,7 +11,7 @@ use crate::name::{HostId, ServiceName};
 use crate::recovery::ramp::Delays;
 use crate::time::MonoTime;
 
-/// What a gateway says of its pool.
+/// A gateway's report on its pool.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RegionReport {
     pub pool: Arc<str>,
@@ -20,9 +20,9 @@ pub struct RegionReport {
     pub version: (u64, u64),
     /// The pool's live hosts.
     pub hosts: u32,
-    /// The most urgent first, at most [`SERVICES_MAX`].
+    /// The affected services, the most urgent first, at most [`SERVICES_MAX`].
     pub services: Vec<RegionService>,
-    /// How many more there are.
+    /// How many affected services did not fit.
     pub omitted: u32,
 }
 
@@ -31,7 +31,8 @@ pub struct RegionReport {
 pub struct RegionService {
     pub service: ServiceName,
     pub condition: RegionCondition,
-    /// Whether the pool has decided that it fails: a host is in an opening, or most breakers are open.
+    /// Whether the pool has decided that the service is failing: a host is in a cluster trip, or most breakers are
+    /// open.
     pub is_tripped: bool,
     pub affected: u32,
     pub callers: u32,
@@ -47,7 +48,7 @@ pub struct RegionService {
 pub enum RegionCondition {
     /// The breaker is open on most callers.
     Down,
-    /// It is open on some.
+    /// The breaker is open, or calls are limited, on some callers.
     Degraded,
     Recovering,
     /// A cluster-wide override applies.
@@ -80,7 +81,7 @@ fn service<'a>(
     digests: impl Iterator<Item = Option<&'a FailureDigest>>,
     is_overridden: bool,
 ) -> Option<RegionService> {
-    let (mut callers, mut open, mut ramping, mut demand, mut has_opening) = (0, 0, 0, 0, false);
+    let (mut callers, mut open, mut ramping, mut demand, mut has_cluster_trip) = (0, 0, 0, 0, false);
     let mut limited = 0;
     for digest in digests {
         callers += 1;
@@ -95,7 +96,7 @@ fn service<'a>(
             _ => {}
         }
         demand += u64::from(digest.demand);
-        has_opening |= digest.participation.is_some_and(|participation| participation.is_in());
+        has_cluster_trip |= digest.participation.is_some_and(|participation| participation.is_in());
     }
     let (condition, affected) = match (open, ramping) {
         _ if is_overridden => (RegionCondition::Overridden, callers),
@@ -104,7 +105,7 @@ fn service<'a>(
         _ if ramping > open + limited => (RegionCondition::Recovering, open + ramping),
         _ => (RegionCondition::Degraded, open + limited),
     };
-    let is_tripped = condition == RegionCondition::Down || condition == RegionCondition::Degraded && has_opening;
+    let is_tripped = condition == RegionCondition::Down || condition == RegionCondition::Degraded && has_cluster_trip;
     Some(RegionService {
         service: name.clone(),
         condition,

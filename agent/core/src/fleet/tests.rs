@@ -1,4 +1,4 @@
-//! A gateway's table of pools, and the outages that hosts keep.
+//! Tests a gateway's table of pools, and the outages that hosts store.
 
 use super::*;
 use crate::cluster::other_regions::OtherRegions;
@@ -110,7 +110,7 @@ fn a_report_keeps_start_times_and_is_urgent_only_for_a_new_condition() {
 }
 
 #[test]
-fn a_host_keeps_an_outage_until_all_gateways_withdraw_it_or_fall_silent() {
+fn outage_lasts_until_all_gateways_withdraw_it_or_fall_silent() {
     let (mut pools, outage) =
         (OtherRegions::default(), Outage { tripped_pools: 1, demand: 7, delays: Delays::default() });
     let gateway = Some(([127, 0, 0, 1], 1).into());
@@ -139,7 +139,7 @@ fn a_pool_whose_gateway_returns_under_another_name_is_forgotten() {
 }
 
 #[test]
-fn a_gateway_finds_a_pool_with_two_names_and_a_name_with_two_pools() {
+fn gateway_detects_split_and_shared_pool_names() {
     let mut peers = members(&[("a", Liveness::Live)]);
     peers[0].agent = PeerAgent::Current(AgentInfo { is_gateway: true, ..AgentInfo::default() });
     let live = |names: &[&str]| members(&Vec::from_iter(names.iter().map(|name| (*name, Liveness::Live))));

@@ -1,4 +1,4 @@
-//! Tells hosts that were replaced from hosts that are missing.
+//! Distinguishes hosts that were replaced from hosts that are missing.
 //!
 //! A killed host and a partitioned one look the same, and gossip forgets both after ten minutes. But autoscaling starts
 //! a host for each one that it kills. So each arrival is paired with the departure nearest in time, and a host that
@@ -6,10 +6,10 @@
 //! so that a rolling replacement does not hide a partition. A cluster that grows during a partition does hide it,
 //! because the new hosts pass for replacements. The sides still rejoin when it ends.
 //!
-//! An agent knows only the departures that it saw. Each publishes whether it misses hosts, for those that started later.
-//! Nor can a new agent tell which of the hosts that it finds are replacements, itself included. So each also publishes the
-//! size of the cluster. The hosts beyond that size are a surplus, which covers the first departures.
-//! A host is no longer missed once all agents that saw it have restarted.
+//! An agent knows only the departures that it saw. So each agent publishes whether any hosts are missing, for the
+//! agents that started later. A new agent also cannot tell which of the hosts that it finds are replacements, itself
+//! included. So each agent publishes the size of the cluster too. The hosts beyond that size are a *surplus*, which
+//! covers the first departures. A host no longer counts as missing once all agents that saw it have restarted.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -57,9 +57,9 @@ struct Departure {
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Replacement {
     None,
-    /// This host may yet turn out to replace another.
+    /// The named host is the replacement for now, but may yet turn out to replace another.
     Provisional(HostId),
-    /// Some host of the surplus, unless a peer reports a larger cluster in time.
+    /// The replacement is some host of the surplus, unless a peer reports a larger cluster in time.
     Surplus,
     Final,
 }
@@ -101,7 +101,7 @@ impl MissingHosts {
         self.departures.get(host).is_some_and(|departure| now.since(departure.at) >= LASTING)
     }
 
-    /// A peer that has been missing hosts for a while, if this agent knows of none.
+    /// Returns a peer that has reported missing hosts for a while, if this agent knows of none.
     pub fn reporter(&self, now: MonoTime) -> Option<&HostId> {
         let is_lasting = |host: &LiveHost| host.reports_since.is_some_and(|since| now.since(since) >= LASTING);
         self.live.iter().find(|(_, host)| is_lasting(host)).map(|(node, _)| node)
@@ -118,7 +118,7 @@ impl MissingHosts {
         self.live.iter().find(|(_, host)| host.awaits_earlier).map(|(node, _)| node).filter(|_| !self.awaits(members))
     }
 
-    /// The live and the awaited hosts, without the new ones that may yet replace others.
+    /// Returns the number of live and awaited hosts, without the new ones that may yet replace others.
     pub fn cluster_size(&self, now: MonoTime) -> Option<usize> {
         if is_initial(now) && self.joined_size.is_none() {
             return None;
@@ -135,7 +135,7 @@ impl MissingHosts {
         Some((1 + self.live.len() + awaited).saturating_sub(spare))
     }
 
-    /// The departed hosts whose place another has taken.
+    /// Returns the departed hosts that have a replacement.
     pub fn replaced(&self) -> BTreeSet<HostId> {
         let replaced = self.departures.iter().filter(|(_, departure)| departure.replacement != Replacement::None);
         replaced.map(|(node, _)| node.clone()).collect()
@@ -275,8 +275,9 @@ impl MissingHosts {
         }
     }
 
-    /// The size overstates a cluster that has recently shrunk. So a host that vanishes soon after this agent's start is
-    /// not missing either if a peer that also saw it vanish misses nobody.
+    /// Accepts the view of peers that saw an early departure. The published size overstates a cluster that has recently
+    /// shrunk. So a host that vanishes soon after this agent's start does not count as missing if a peer that also saw
+    /// it vanish reports no missing hosts.
     fn defer_to_witnesses(&mut self, now: MonoTime, members: &[MemberView]) {
         for departure in self.departures.values_mut().filter(|departure| departure.is_missing(now)) {
             let is_early = departure.at.since(MonoTime::START) < OVERLAP_MAX + SENIORITY_MIN;
@@ -304,7 +305,7 @@ fn is_initial(at: MonoTime) -> bool {
     at.since(MonoTime::START) < SENIORITY_MIN
 }
 
-/// Long enough that a host that died at night is still shown in the morning.
+/// How long a host counts as missing: long enough that one that died at night is still shown in the morning.
 const MISSING_FOR: Duration = Duration::from_secs(24 * 3_600);
 
 /// How long before a departure its replacement may arrive: the notice that a spot instance gets.

@@ -1,8 +1,8 @@
 //! Recognizes failures that may be the breaker's own rejections.
 //!
 //! An application may replace an inner guard's rejection with an error of its own, which the outer guard reports. Such
-//! a failure is *opaque*: it names no status, connection error or timeout. If the outage began with failures that did,
-//! opaque ones are doubted until a probe fails so while no call was rejected.
+//! a failure is *opaque*: it names no status, connection error or timeout. If the outage began with failures that had a
+//! known cause, opaque failures are doubted until a probe fails opaquely while no call was rejected.
 //!
 //! The totals always count them. If all of a service's failures have custom kinds, only the library can recognize a
 //! rejection, and only if the application keeps it as the error's cause.
@@ -14,7 +14,8 @@ use crate::time::MonoTime;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct OpaqueFailures {
-    /// The latest failures before a trip, a bit for each, the latest lowest.
+    /// The latest failures before a trip, one bit each, with the latest in the lowest bit. A bit is set in `known` if
+    /// the failure had a known cause, and otherwise in `opaque`.
     known: u16,
     opaque: u16,
     failed_at: MonoTime,
@@ -32,8 +33,8 @@ impl OpaqueFailures {
         self.failed_at = now;
     }
 
-    /// Whether a call may have failed by a rejection. Each failure of an inner guard causes one of every guard around
-    /// it, so a good part of the failures must have had a known cause.
+    /// Whether a failure may have been caused by a rejection. Each failure of an inner guard causes a failure of every
+    /// guard around it, so it suffices that over a quarter of the earlier failures had a known cause.
     pub fn is_doubtful(&self, now: MonoTime, call: &Call) -> bool {
         is_opaque(call) && now >= self.trusted_until && self.known.count_ones() * 3 > self.opaque.count_ones()
     }
@@ -51,5 +52,6 @@ fn is_opaque(call: &Call) -> bool {
 /// Failures this close together belong to one outage: the default window.
 const SAME_OUTAGE: Duration = Duration::from_secs(10);
 
-/// Each confirmation costs a few failed calls, so it is rarely repeated.
+/// How long opaque failures are trusted after a confirmation. Each confirmation costs a few failed calls, so it is
+/// rarely repeated.
 const TRUSTED_FOR: Duration = Duration::from_secs(60);

@@ -3,7 +3,7 @@
 /// The last sixteen probes. Three successes among them are about the lowest success rate that is worth calling for.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ProbeHistory {
-    /// A bit for each success, the latest probe lowest.
+    /// One bit for each probe, set for a success. The latest probe is the lowest bit.
     successes: u16,
 }
 

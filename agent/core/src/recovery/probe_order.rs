@@ -1,23 +1,23 @@
 //! Whose turn it is to probe: an order of hosts that all hosts compute without coordination.
 //!
-//! A host's rank is a hash of the cluster, the service, the opening, the probe and the host. Hosts with the same
-//! reports therefore agree whose probe is next, and the next one falls to another. Any order is safe, so the hash need
-//! not resist an attacker (`fnv`, mixed).
+//! A host's rank is a hash of the cluster, the service, the cluster trip, the probe and the host. Hosts with the same
+//! reports therefore agree whose probe is next, and the following one usually goes to another host. Any order is safe,
+//! so the hash need not resist an attacker (`fnv`, mixed).
 
 use crate::fnv::Fnv;
 use crate::name::{HostId, ServiceName};
 
-/// The order of one opening.
+/// The order in which hosts probe during one cluster trip.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ProbeOrder(Fnv);
 
 impl ProbeOrder {
-    /// Returns the order for opening `number` of a service. `cluster` is the seed that all hosts share.
+    /// Returns the order for cluster trip `number` of a service. `cluster` is the seed that all hosts share.
     pub fn of(cluster: u64, service: &ServiceName, number: u64) -> Self {
         Self(Fnv::of(&cluster.to_le_bytes()).with(service.as_str().as_bytes()).with(&number.to_le_bytes()))
     }
 
-    /// Where a host stands in line for a probe: the lowest is first.
+    /// Returns a host's rank for a probe. The lowest rank goes first.
     pub fn rank(self, probe: u32, host: &HostId) -> u64 {
         self.0.with(&probe.to_le_bytes()).with(host.as_str().as_bytes()).mixed()
     }
@@ -43,7 +43,7 @@ mod tests {
         assert!(firsts.iter().all(|count| (60..140).contains(count)), "{firsts:?}");
     }
 
-    // Builds must agree: another hash would tear a cluster of two builds apart.
+    // All builds must compute the same order, or the hosts of a mixed cluster would disagree on whose turn it is.
     #[test]
     fn the_order_is_the_same_in_every_build() {
         let order = ProbeOrder::of(7, &service(), 3);

@@ -1,9 +1,9 @@
 //! Admits more calls at once while a host's probes end without a verdict.
 //!
 //! A request may need several permits together: it fans out, or one guard encloses another. With too few, it is
-//! cancelled before the service can answer, and would be for ever. So a probe without a verdict passes its turn to the
-//! next call, and adds room for two more if the limit was reached meanwhile. The room is added only once all earlier
-//! probes have ended, because any of them may still bring a verdict.
+//! cancelled before the service can answer, and so is every later request. So a probe without a verdict passes its turn
+//! to the next call, and adds room for two more if the limit was reached meanwhile. The room is added only once all
+//! earlier probes have ended, because any of them may still bring a verdict.
 //!
 //! A failure ends the round. A probe that waits too long suspends it, so calls to a hanging service do not pile up.
 //!
@@ -34,7 +34,7 @@ pub struct ProbeRound {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct PendingProbe {
     overdue_at: MonoTime,
-    /// The room that later probes have earned.
+    /// The room that later probes have added. It takes effect once this probe and all earlier ones have ended.
     deferred_room: usize,
 }
 
@@ -135,6 +135,6 @@ pub fn is_early(took: Duration, patience: Duration) -> bool {
 /// The room that each probe without a verdict adds, so the limit triples with each request that it cuts short.
 const GROWTH: usize = 2;
 
-/// A permit that is returned within this time was cancelled early, however fast the service is. Libraries return that
-/// of a silent stream after a second.
+/// A permit that is returned within this time was cancelled early, however fast the service is. Libraries return the
+/// permit of a silent stream after a second.
 const EARLY: Duration = Duration::from_secs(2);

@@ -1,4 +1,4 @@
-//! What a host knows of the probes of an opening, and when the next one may go.
+//! Tracks the probes of a cluster trip across all hosts, and decides when the next one is due.
 //!
 //! Probes are a cluster-wide budget, so they are numbered, and the host that grants one claims its number. Each host
 //! keeps the highest number it has seen and when, so pacing needs no shared clock or time slots. Hosts that learn of a
@@ -16,37 +16,38 @@ use std::time::Duration;
 use super::probe_history::ProbeHistory;
 use crate::time::MonoTime;
 
-/// What a host knows of the probes of its opening.
+/// This host's knowledge of the probes of its cluster trip.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ProbeBudget {
-    /// The highest own claim, and what is known of the probes of all. Its `good` is not kept here.
+    /// This host's latest claim, and the merged values of all hosts. Its `good` field is not maintained.
     known: Probes,
     /// When this host learned of the highest claim.
     last_claim_at: MonoTime,
-    /// Own probes that succeeded, above the highest that failed.
+    /// The numbers of this host's successful probes that are above the highest failed probe.
     good: BTreeSet<u32>,
-    /// Own probes in flight, by serial number.
+    /// The numbers of this host's probes in flight, by serial number.
     out: BTreeMap<u32, u32>,
-    /// Those of them that have claimed no number, and share the highest one at their start.
+    /// The serial numbers of the probes in flight that have claimed no number. Each uses the highest number known at
+    /// its start.
     unclaimed: BTreeSet<u32>,
     /// Successes of all hosts since the last failure.
     pooled: u64,
-    /// The probes up to the last failure, as far as this host has heard of them.
+    /// The probes up to the last failure, as far as this host knows.
     earlier: ProbeHistory,
 }
 
-/// What a host knows of the probes of an opening.
+/// The state of a cluster trip's probes, as one host reports it to its peers.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Probes {
-    /// The number of the last probe it claimed itself; 0 for none.
+    /// The number of the last probe that the host claimed itself; 0 for none.
     pub claimed: u32,
     /// The highest known claim of any host.
     pub highest: u32,
-    /// The highest number of a probe that failed, as far as it has heard; 0 for none.
+    /// The highest number of a probe that is known to have failed; 0 for none.
     pub failed: u32,
-    /// How many probes have failed in this opening, as far as it has heard.
+    /// How many probes are known to have failed in this cluster trip.
     pub failures: u32,
-    /// Its own probes that succeeded, of those numbered above `failed`.
+    /// How many of the host's own probes numbered above `failed` have succeeded.
     pub good: u32,
     /// The latency of the fastest known successful probe, in microseconds.
     pub fastest_us: Option<NonZeroU32>,
@@ -72,7 +73,7 @@ impl ProbeBudget {
         self.took(reported.fastest_us);
     }
 
-    /// Claims the next probe, to go out under a serial number.
+    /// Claims the next probe for the call with this serial number. Returns the probe's number.
     pub fn claim(&mut self, now: MonoTime, serial: u32) -> u32 {
         self.known.highest = self.next();
         self.known.claimed = self.known.highest;
@@ -94,7 +95,7 @@ impl ProbeBudget {
         }
     }
 
-    /// Ends a probe. Returns its number, or `None` if it belongs to another opening.
+    /// Ends a probe. Returns its number, or `None` if it belongs to another cluster trip.
     pub fn returned(&mut self, serial: u32) -> Option<u32> {
         self.unclaimed.remove(&serial);
         self.out.remove(&serial)
@@ -152,7 +153,7 @@ impl ProbeBudget {
         if self.known.highest == 0 {
             return begun;
         }
-        // After a success nothing is gained by waiting: it takes only a few more to end the opening.
+        // After a success nothing is gained by waiting: it takes only a few more to end the cluster trip.
         let gap = if self.pooled > 0 { Duration::ZERO } else { gap(self.known.highest) };
         begun.max(self.last_claim_at + gap)
     }
@@ -162,7 +163,8 @@ impl ProbeBudget {
         self.last_claim_at = MonoTime::START;
     }
 
-    /// How long after a probe is due a host may grant it: the first in line at once, twice as many every step.
+    /// Returns how long a host of this rank waits once a probe is due. The first host does not wait, and twice as many
+    /// hosts become eligible with each step.
     pub fn wait_of(&self, rank: usize) -> Duration {
         let step = if self.pooled > 0 { TURN_GOOD } else { TURN };
         step * (usize::BITS - rank.leading_zeros())
@@ -188,15 +190,15 @@ fn gap(sent: u32) -> Duration {
 /// The first few probes follow each other quickly.
 pub const GAP_FIRST: Duration = Duration::from_millis(50);
 
-/// Two or three failed calls a second from a whole cluster are harmless, while recovering half a second later loses all
-/// calls of that time.
+/// The longest pause between probes. Two or three failed calls a second from a whole cluster are harmless, while
+/// recovering half a second later loses all calls of that time.
 pub const GAP_MAX: Duration = Duration::from_millis(400);
 
 /// The wait for the first host in line, and for each doubling after it: long enough for a claim to spread.
 const TURN: Duration = Duration::from_millis(100);
 
 /// The same after a success. A claim may not have spread by then, but an extra probe does not harm a service that
-/// answers, and all calls are refused during the wait.
+/// answers, and all calls are rejected during the wait.
 const TURN_GOOD: Duration = Duration::from_millis(20);
 
 /// Highest number of a probe that is accepted: more than two months of HalfOpen.

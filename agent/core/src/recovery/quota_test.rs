@@ -1,8 +1,8 @@
 //! Finds out whether sending less reduces throttling, for ramps and for the pace of jobs.
 //!
-//! Clearly below the load that the service has accepted, a quota throttles hardly any call, while a limit on one user or
-//! model throttles the same share as before. So the test counts the throttled calls beyond a part of that share, and ends
-//! as soon as the sum is clear. In a ramp, each one that it waits for costs about one good call.
+//! Clearly below the load that the service has accepted, a quota throttles hardly any call, while a limit on one user
+//! or model throttles the same share as before. So the test counts the throttled calls beyond a part of that share, and
+//! ends as soon as the sum is clear. In a ramp, each throttled call that the test waits for costs about one good call.
 
 use std::time::Duration;
 
@@ -11,23 +11,24 @@ use crate::time::MonoTime;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct QuotaTest {
-    /// In any unit; zero if the load was cut at the start.
+    /// The load when the test began, in any unit; zero if the load was cut at the start.
     pub first_load: u64,
-    /// The part of it that was not throttled.
+    /// The part of `first_load` that was not throttled.
     accepted: u64,
-    /// The calls at a higher load, when those ended, and the calls at a low one.
+    /// The calls at a high load, the time when that load ended, and the calls at a low load.
     high: Calls,
     high_until: MonoTime,
     low: Calls,
-    /// The part of the first share that a quota explains at the low load. A small one throttles many bursts even then.
+    /// The fraction of the initial throttled share that a quota can still explain at the low load. A small quota
+    /// throttles many bursts even then.
     part: Rate,
     /// Whether it first lets a used-up quota be renewed, and waits for twice the evidence.
     is_thorough: bool,
-    /// This host's calls since then, including those in flight. Answers may take much longer than throttled calls.
+    /// This host's calls at the low load, including those in flight. Answers may take much longer than throttled calls.
     granted: u64,
 }
 
-/// In thousandths of a call.
+/// Counts of calls, in thousandths of a call.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Calls {
     pub all: u64,
@@ -42,7 +43,7 @@ pub enum Finding {
 }
 
 impl QuotaTest {
-    /// Accompanies the cuts that throttling causes, from this load down.
+    /// Starts a test that observes the cuts that throttling causes, from this load down.
     pub fn from_load(now: MonoTime, first_load: u64, high: Calls) -> Self {
         let accepted = first_load * u64::from(high.share().rest().ppm()) / 1_000_000;
         Self {
@@ -56,7 +57,8 @@ impl QuotaTest {
         }
     }
 
-    /// Follows one cut to below the accepted load, after this share was throttled for so long.
+    /// Starts a test after a single cut to below the accepted load. Before the cut, the share `throttled` was throttled
+    /// for the time `lasted`.
     pub fn after_cut(now: MonoTime, throttled: Rate, lasted: Duration) -> Self {
         let high = Calls { all: Rate::ALL.ppm().into(), throttled: throttled.ppm().into() };
         let thorough = Self::from_load(now, 0, high);
@@ -67,7 +69,7 @@ impl QuotaTest {
         }
     }
 
-    /// For one host's evenly spaced calls, which have no bursts.
+    /// Adapts the test to one host's evenly spaced calls, which have no bursts.
     #[must_use]
     pub fn paced(self) -> Self {
         Self { part: Rate::percent(30), ..self }
@@ -125,18 +127,19 @@ impl std::ops::Add for Calls {
 /// One call, in thousandths.
 pub const CALL: u64 = 1_000;
 
-/// Peers take this long to join a cut.
+/// The shortest test. Peers take this long to join a cut.
 const SHORTEST: Duration = Duration::from_millis(300);
 
 /// The extra failures that end the test. It takes twice the evidence to keep rejecting calls.
 const MARGIN: u64 = 2 * CALL;
 
-/// The margin shrinks by one failure for so many calls, or a few lucky ones would make the test long.
+/// The margin shrinks by one failure per this many calls, or a few lucky calls would make the test long.
 const CALLS_PER_FAILURE: u64 = 7;
 
 /// Many quotas are renewed every second.
 const RENEWAL: Duration = Duration::from_secs(1);
 const LONGEST: Duration = Duration::from_secs(20);
 
-/// After this long, a second of calls is a small part of those that were served.
+/// Throttling that has lasted this long gets a thorough test. The extra second is then a small part of the calls that
+/// were served.
 const THOROUGH_AFTER: Duration = Duration::from_secs(45);

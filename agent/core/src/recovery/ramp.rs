@@ -1,4 +1,5 @@
-//! The way from the last probe to all calls: recovery as congestion control.
+//! The ramp, which raises a recovering service's traffic from the last probe to all calls. It works like congestion
+//! control.
 //!
 //! A recovering service has cold caches and no connections, and full load at once can keep it down. So a growing share
 //! of the calls is admitted, and their outcomes control the growth. Failures signal overload too late: the queue is as
@@ -7,16 +8,16 @@
 //! Only calls beyond the usual 90th percentile have a delay, so a healthy service shows none, whatever its latencies.
 //! Cache hits are left out, because they may bypass the queue.
 //!
-//! The ramp controls a *level*, which sets both the share and a limit on calls in flight. The limit clocks itself: a
+//! The ramp controls a *level*, which sets both the share and a limit on calls in flight. The limit is self-clocking: a
 //! call starts when another ends, so an overloaded service gets what it can serve and the queue cannot grow. The share
 //! does that job for proxies, and for hosts with less than one call in flight. See `admission`.
 //!
-//! The time at one level is a *stage*, and lasts at least one dwell. The level first *climbs* by half in each stage. The
-//! first delay undoes a little more than the last stage. From then on, each stage steers towards a target delay, which
-//! keeps the service busy. If more calls fail than the baseline explains, local ones included, each stage cuts the share
-//! by a fifth. With no call in flight the level grows, and no stage lasts longer than [`STAY_MAX`], whatever peers report.
-//! An `experiment` tests whether the cuts help.
-//! The ramp ends after [`FULL_FOR`] at nearly full share, once the limit refuses nothing.
+//! The time at one level is a *stage*, and lasts at least a minimum time, the *dwell*. The level first *climbs* by half
+//! in each stage. The first delay undoes a little more than the last stage. From then on, each stage steers towards a
+//! target delay, which keeps the service busy. If more calls fail than the baseline explains, local ones included, each
+//! stage cuts the share by a fifth. With no call in flight the level grows, and no stage lasts longer than
+//! [`STAY_MAX`], whatever peers report. An `experiment` tests whether the cuts help. The ramp ends after [`FULL_FOR`]
+//! at nearly full share, once the limit refuses nothing.
 //!
 //! The input is the last quarter of a second of calls, local and from ramping peers. So hosts rise together without
 //! comparing their shares.
@@ -70,11 +71,11 @@ pub use unloaded::with_margin;
 pub struct Ramp {
     start: RampStart,
     began: MonoTime,
-    /// Set if no trip came before.
+    /// Set if the ramp began because of an overload, without a trip.
     overload: Option<OverloadEntry>,
     quota_test: Option<QuotaTest>,
     drain: Option<Drain>,
-    /// The delay of calls that began earlier does not count.
+    /// When the old queue finished draining. The delay of calls that began earlier does not count.
     drained_at: MonoTime,
     level: Level,
     /// The level to fall back to: that of the previous stage if it was lower, because the service tolerated it.
@@ -82,7 +83,8 @@ pub struct Ramp {
     stage: RampStage,
     /// When the share became nearly full, if it is.
     full_since: Option<MonoTime>,
-    /// The earlier time at that share. Failures only pause it, or bursts of errors would keep a ramp going forever.
+    /// The time already spent at a nearly full share. Failures only pause this clock, or bursts of errors would keep a
+    /// ramp going forever.
     was_full_for: Duration,
     /// Whether there is no sign of overload, so that the level rises by the largest step.
     is_climbing: bool,
@@ -119,7 +121,7 @@ pub struct Ramp {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct RampStage {
-    /// Its number: the first is 1.
+    /// The stage's number, starting at 1.
     number: u32,
     since: MonoTime,
 }
@@ -347,7 +349,7 @@ impl Ramp {
     /// Adjusts the level once per dwell. Without any outcome yet, it waits for the calls in flight.
     fn decide(&mut self, now: MonoTime, own: Delays, all: Delays, peer_ramps: &[PeerRamp]) -> Option<RampStep> {
         let has_stayed = now.since(self.stage.since) >= STAY_MAX;
-        // Under a small quota, most stages would have no call.
+        // Under a small quota, most stages have no call, so that must not count as being idle.
         let is_idle = self.out.is_empty() && !(self.is_failing && self.may_be_quota());
         // The load of long calls builds up gradually at any share. Their limit in flight still waits for outcomes.
         let is_gradual = self.start.usual.median >= LONG_CALL && self.is_climbing && self.start.steps.is_none();
@@ -407,8 +409,9 @@ impl Ramp {
         }
     }
 
-    /// Takes the host's first answers as the usual latency, if it had none before the outage. Once there has been a
-    /// queue, it takes them only if its estimate came from cache hits, or if it could not rise otherwise.
+    /// Adopts the host's first answers as the usual latency, if there was no baseline before the outage. Once there has
+    /// been a queue, they are adopted only if the current estimate came from cache hits, or is so low that the ramp
+    /// could not rise otherwise.
     pub fn adopt_baseline(&mut self, misses: Misses) {
         let is_plausible = !self.has_queued || self.unloaded.time() < misses.hits.faster_than;
         // A job fills the queue, and the calls that found it empty then resemble hits.
@@ -446,7 +449,7 @@ impl Ramp {
         self.is_climbing && self.stage.number <= QUIET_STAGES
     }
 
-    /// Whether too few calls have succeeded for its load to explain a failure.
+    /// Whether too few calls have succeeded for the ramp's load to explain a failure.
     pub fn has_just_begun(&self) -> bool {
         self.is_quiet() && self.unloaded.calls < FIRST_CALLS
     }
@@ -500,7 +503,8 @@ pub const STAY_MAX: Duration = Duration::from_secs(10);
 /// The breaker closes after this long at nearly full share.
 pub const FULL_FOR: Duration = Duration::from_secs(10);
 
-/// Counts as full, because a service whose normal latency is close to its callers' timeout always shows some delay.
+/// A share from here up counts as full, because a service whose normal latency is close to its callers' timeout always
+/// shows some delay.
 const NEARLY_ALL: Rate = Rate::percent(95);
 
 /// Checks per dwell: one every 50 ms, a fifth of the observed span.
@@ -510,7 +514,8 @@ const LOOKS_NANOS: u64 = DWELL.as_nanos() as u64 / LOOKS as u64;
 /// The first stages have no queue yet, so their latency is the baseline.
 const QUIET_STAGES: u32 = 2;
 
-/// If a tier below rejects half of the calls, one of this many fails nearly always.
+/// The successes after which a ramp is no longer new. If a tier below rejects half of the calls, one of this many
+/// nearly always fails.
 const FIRST_CALLS: u32 = 8;
 
 /// Calls that usually take this long outlast the whole climb of the share.
@@ -519,8 +524,9 @@ pub const LONG_CALL: Duration = Duration::from_secs(2);
 /// The largest step, as a part of the share in parts per million. Doubling overshoots a cold service by a third.
 pub const STEP_MAX: i64 = 500_000;
 
-/// The change of the level, in parts per million, for each thousandth of the tolerable delay: below the target, above
-/// it, and of growth since the last stage. Without any delay the level rises by a tenth a stage.
+/// The controller's gains: the change of the level, in parts per million, for each thousandth of the tolerable delay.
+/// `GAIN_UP` applies below the target, `GAIN_DOWN` above it, and `DAMPING` to the delay's growth since the last stage.
+/// Without any delay, the level rises by a tenth per stage.
 const GAIN_UP: i64 = 300;
 const GAIN_DOWN: i64 = 150;
 const DAMPING: i64 = 100;
@@ -529,8 +535,8 @@ const DAMPING: i64 = 100;
 /// others.
 const OF_ONE_PEER: u32 = 500;
 
-/// Fewer calls may miss a delay by chance. Without this a service that can serve 30 calls a second is sent 1.5 times
-/// that.
+/// The fewest calls for a full step, because fewer may miss a delay by chance. Without this, a service that can serve
+/// 30 calls a second is sent 1.5 times that.
 const ENOUGH: u32 = 6;
 
 /// The extra cut below the previous stage when a climb ends, because a queue has already formed.

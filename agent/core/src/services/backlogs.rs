@@ -1,4 +1,5 @@
-//! The backlogs of a service. Each user has its own, so that one user's stuck calls do not limit another.
+//! The backlogs of a service, which track its calls in flight to detect hangs and queues. Each user has its own, so
+//! that one user's stuck calls do not limit another.
 
 use std::time::Duration;
 
@@ -79,7 +80,7 @@ impl Backlogs {
         self.each.iter().find(|(_, backlog)| is_delayed(backlog)).map(|(caller, _)| *caller)
     }
 
-    /// The pools that are assumed for users whose own are unknown.
+    /// Returns the worker pools that are assumed for users who have not reported theirs.
     pub fn assumed_pools(&self, now: MonoTime) -> impl Iterator<Item = PoolUse> {
         self.direct().filter_map(move |backlog| backlog.assumed_pool(now))
     }
@@ -88,7 +89,8 @@ impl Backlogs {
         self.direct().map(Backlog::reported_workers).filter(|workers| *workers > 0).min()
     }
 
-    /// Whether a user's calls are limited. The page, which is for [`Caller::Nobody`], says so only if all users' are.
+    /// Whether a user's calls are limited. For [`Caller::Nobody`], which the page uses, this is true only if all users'
+    /// calls are.
     #[inline]
     pub fn limits(&self, caller: Caller) -> bool {
         let limits = |user| [false, true].iter().any(|level| self.get(user, *level).and_then(Backlog::limit).is_some());
@@ -117,7 +119,7 @@ impl Backlogs {
         self.direct().map(Backlog::overdue).sum()
     }
 
-    /// Those of them that are left over from a hang that has ended.
+    /// The number of overdue direct calls that are left over from a hang that has ended.
     pub fn stuck_in_past_hang(&self, now: MonoTime) -> u64 {
         self.direct().map(|backlog| backlog.stuck_in_past_hang(now)).sum()
     }
@@ -157,7 +159,7 @@ impl Backlogs {
         self.all().filter(|backlog| !backlog.is_for_children())
     }
 
-    /// Users beyond the limit share the last one's backlog.
+    /// Returns the index of a user's backlog. Users beyond the limit share the last one.
     #[inline]
     fn find(&self, caller: Caller, is_for_children: bool) -> Option<usize> {
         let alike = (0..self.each.len()).filter(|index| self.each[*index].1.is_for_children() == is_for_children);
@@ -231,5 +233,5 @@ impl Service {
 /// How long a slow call in flight stays in a count window, so that calls that never end do not add up.
 const COUNT_WINDOW_TIME: Duration = Duration::from_secs(60);
 
-/// The slow share also rises as fast calls leave the window.
+/// How often the slow share is rechecked. It also rises as fast calls leave the window.
 const WINDOW_CHECK: Duration = Duration::from_millis(250);

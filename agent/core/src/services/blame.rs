@@ -30,7 +30,7 @@ impl Services {
         service.breaker.trip_for(context.now, *reason, context.rng)
     }
 
-    /// Takes the outcomes of a service that has opened out of its ancestors.
+    /// Removes the outcomes of a service that has opened from its ancestors' counts.
     pub fn withdraw(&mut self, now: MonoTime, slot: SlotId) {
         let path = self.path(slot);
         let serial = self.at(slot).serial;
@@ -88,7 +88,7 @@ impl Services {
     }
 
     /// Notes whether the siblings of a proxy's failing instance are healthy. It compares only the time of the latest
-    /// failures, because in a whole window, the siblings of the first instance to fail would always seem so.
+    /// failures, because in a whole window, the siblings of the first instance to fail would always seem healthy.
     #[cold]
     pub fn compare_instance(&mut self, now: MonoTime, slot: SlotId) {
         let instance = self.at(slot);
@@ -109,7 +109,7 @@ impl Services {
         self.get(slot).filter(|child| child.serial == serial)
     }
 
-    /// A child without whose calls nothing would trip here.
+    /// Returns a child without whose calls this service would not trip.
     fn to_blame(&self, now: MonoTime, slot: SlotId) -> Option<SlotId> {
         let breaker = &self.at(slot).breaker;
         let is_to_blame = |child: &Service| !breaker.fails_without(now, child.serial, &child.contributions[0]);

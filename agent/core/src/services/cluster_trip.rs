@@ -1,12 +1,13 @@
-//! One stay in an opening: from the entry to Closed, numbered and shared by hosts.
+//! This host's participation in one cluster trip, from its entry until the breaker closes. Each cluster trip has a
+//! number that all hosts share.
 //!
-//! Evidence can start an opening; only time, then probes, end it. The breaker is Open until its time is over, and
-//! HalfOpen until enough probes of the whole cluster have succeeded; then it ramps. The closed stay is reported for a
-//! while, because others may still need its probes. A failed probe starts no new number.
+//! Evidence can start a cluster trip, but only time and then probes end it. The breaker is Open until its time is over,
+//! and HalfOpen until enough probes of the whole cluster have succeeded; then it ramps. A closed trip is still reported
+//! for a while, because peers may need its probe results. A failed probe does not start a new trip.
 //!
-//! Open ends on all hosts together: one that comes later waits only for the rest.
+//! Open ends on all hosts together: a host that enters later waits only for the remaining time.
 //!
-//! **Invariant:** a stay never changes its number; a host that moves to another begins another stay.
+//! **Invariant:** a [`ClusterTrip`] never changes its number. A host that moves to another trip creates a new one.
 
 use std::time::Duration;
 
@@ -31,11 +32,11 @@ pub struct ClusterTrip {
     pub blame: Blame,
     /// When the first host entered it.
     began: MonoTime,
-    /// When it was left by closing, if it was.
+    /// When this host closed the trip, if it has.
     closed: Option<MonoTime>,
 }
 
-/// How and why a host enters an opening.
+/// How and why a host enters a cluster trip.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TripEntry {
     pub number: u64,
@@ -51,10 +52,10 @@ pub struct TripEntry {
     pub tripped_pools: u32,
 }
 
-/// A host's stay in an opening, for display.
+/// A host's participation in a cluster trip, for display.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ClusterTripView {
-    /// The opening, and how long it has been in its phase.
+    /// The cluster trip, and how long it has been in its phase.
     pub participation: Participation,
     /// Whether none of the host's own calls had failed on entry.
     pub on_peer_reports: bool,
@@ -91,12 +92,12 @@ impl ClusterTrip {
         self.closed.is_some()
     }
 
-    /// When reporting it stops, if it is closed.
+    /// When this host stops reporting the trip; `None` until it is closed.
     pub fn reported_until(&self) -> Option<MonoTime> {
         self.closed.map(|at| at + REPORTED_FOR)
     }
 
-    /// The stay as it is sent to peers.
+    /// Returns the participation as it is sent to peers.
     pub fn published(&self, now: MonoTime, breaker: &Breaker) -> Participation {
         let (phase, since) = match (self.closed, breaker.state().open_until()) {
             (Some(closed), _) => (Phase::Closed, closed),
@@ -129,7 +130,7 @@ impl TripEntry {
                 Reason::FleetHastened { failed, calls, pools: self.tripped_pools, is_cluster_trip: true }
             }
             WayIn::Started | WayIn::Joined => {
-                // Too few failures did not decide: a quorum of hosts had tripped on their own.
+                // With too few failures, the rate was not the cause: a quorum of hosts had tripped on their own.
                 let failed = if failed < self.judged.failed_needed { 0 } else { failed };
                 Reason::ClusterOpened { number: self.number, failed, calls, failing_hosts, callers, span }
             }
@@ -138,7 +139,7 @@ impl TripEntry {
     }
 }
 
-/// How long a closed stay is reported: twenty gossip rounds, so that no peer has to repeat its probes.
+/// How long a closed trip is reported: twenty gossip rounds, so that no peer has to repeat its probes.
 const REPORTED_FOR: Duration = Duration::from_secs(10);
 
 #[cfg(test)]

@@ -1,5 +1,5 @@
-//! When a breaker that is Open or HalfOpen closes without probes. Probes are real calls, so a service that nobody calls
-//! here would otherwise stay open for ever.
+//! Decides when a breaker that is Open or HalfOpen closes without probes. Probes are real calls, so a service that
+//! nobody calls here would otherwise stay open for ever.
 //!
 //! - If this host's own calls opened it, it closes when peers or a health check find the service healthy. Its Open time
 //!   must be over, and it must have had no calls for that long, so that a rare caller keeps its protection.

@@ -1,7 +1,7 @@
-//! From a name to its slot among the services, in constant time: an ordered map of 10,000 names costs fourteen
-//! comparisons and as many cache misses on every call.
+//! Maps a service's name to its slot in constant time. An ordered map of 10,000 names would cost fourteen comparisons
+//! and as many cache misses on every call.
 //!
-//! It is never iterated, so its order decides nothing; the store keeps an ordered map beside it for that. The seed is
+//! The map is never iterated, so its order affects nothing; the store keeps an ordered map for iteration. The seed is
 //! passed in and secret, so names cannot be chosen to collide. The hash folds 64 by 64 bit products, as wyhash does.
 
 #![expect(clippy::disallowed_types, reason = "nobody sees its order")]
@@ -64,7 +64,7 @@ mod tests {
         let hashes: Vec<u64> = names.map(|name| HashSeed(7).hash_one(name)).collect();
         let lowest: BTreeSet<u64> = hashes.iter().map(|hash| hash % 16_384).collect();
         let highest: BTreeSet<u64> = hashes.iter().map(|hash| hash >> 50).collect();
-        // Drawn by chance, 10,000 numbers take 7,480 of 16,384 places.
+        // 10,000 random numbers fill about 7,480 of 16,384 buckets.
         assert!(lowest.len() > 7_300 && highest.len() > 7_300, "{} and {}", lowest.len(), highest.len());
         assert_ne!(HashSeed(7).hash_one("payments"), HashSeed(8).hash_one("payments"));
     }

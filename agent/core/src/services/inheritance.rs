@@ -9,7 +9,8 @@ use crate::time::{Moment, MonoTime};
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Inheritance {
-    /// By the service that each was given for. A deeper one is later than those above it.
+    /// The recursive overrides, by the service that each was issued for. A deeper one is always later than those above
+    /// it.
     pub recursive: BTreeMap<ServiceName, Arc<RecursiveOverride>>,
     /// The names that follow a later command of their own.
     pub exempt: BTreeSet<ServiceName>,

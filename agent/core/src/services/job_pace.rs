@@ -4,7 +4,7 @@
 //! - After ten failures in a row, jobs send only a trickle until a call is answered.
 //! - After a stop of half a second, for any cause, their rate climbs as in a ramp.
 //! - When calls are throttled, the host's rate falls below what the service has accepted, and then rises slowly. Other
-//!   calls use that rate up, but are never refused. A [`QuotaTest`] finds out whether the cuts help.
+//!   calls use that rate up, but are never rejected. A [`QuotaTest`] finds out whether the cuts help.
 //! - If a quota has [fixed windows](super::renewals), the calls between its renewals give the rate instead.
 //!
 //! The climb starts at half the usual rate, but at least ten calls a second, and rises by half every 0.3 s. Throttling
@@ -54,11 +54,12 @@ struct Sample {
 struct PaceLimit {
     rate: u32,
     bucket: TokenBucket,
-    /// When a job was last refused.
+    /// When the limit last refused a job's call.
     needed_at: MonoTime,
     /// `None` while the rate climbs.
     quota: Option<Quota>,
-    /// The rate at which a test has ended. Other hosts may have absorbed its cuts, which the climb then shows.
+    /// The rate at which a quota test found that cuts do not help. Other hosts may have absorbed its cuts, which the
+    /// climb then shows.
     tested_at: Option<u32>,
 }
 
@@ -99,7 +100,7 @@ impl JobPace {
         self.limit.as_ref().filter(|limit| !limit.bucket.allows(false)).map(PaceLimit::cause)
     }
 
-    /// Records a job's refusal. `stopped_since` is set unless the cause is a lack of capacity.
+    /// Records that a job's attempt was refused. `stopped_since` is set unless the cause is a lack of capacity.
     pub fn refused(&mut self, now: MonoTime, stopped_since: Option<MonoTime>, usual_rate: impl FnOnce() -> u32) {
         let stopped_since = stopped_since.or((self.failures >= FAILURES).then_some(self.failing_since));
         let is_stopped = stopped_since.is_some_and(|since| now.since(since) >= STOP);
@@ -204,7 +205,8 @@ impl PaceLimit {
         Reason::Paced(if self.quota.is_some() { "calls were throttled" } else { "they are resuming" })
     }
 
-    /// Adds a sample to the quota. Ends it, and returns the throttled share, if that does not depend on load.
+    /// Adds a sample to the quota. If throttling proves not to depend on load, drops the quota and returns the
+    /// throttled share.
     fn record(&mut self, now: MonoTime, sample: Sample, elapsed: Duration, is_cut: bool) -> Option<Rate> {
         let (quota, load) = (self.quota.as_mut()?, u64::from(self.rate));
         quota.windows.record(sample.answered, elapsed);
@@ -297,7 +299,8 @@ const FIRST_QUOTA_MIN: u32 = 1_000;
 const SAMPLE: Duration = Duration::from_secs(1);
 const SAMPLE_CALLS: u64 = 5;
 
-/// In percent. Below a quota the rise is small, until so many calm samples suggest that the quota has grown.
+/// The changes of the rate, in percent. Below a quota the rise is small, until `CALM_SAMPLES` samples without a cut
+/// suggest that the quota has grown.
 const CUT_TO: u64 = 85;
 const CLIMB_TO: u64 = 150;
 const RISE: u64 = 3;

@@ -1,4 +1,5 @@
-//! The probes of one host in an opening, by which it leaves even if those of other hosts keep failing.
+//! Tracks this host's own probes in a cluster trip. If they succeed, the host leaves the trip even if the probes of
+//! other hosts keep failing.
 
 use std::time::Duration;
 
@@ -11,7 +12,7 @@ use crate::time::MonoTime;
 pub struct OwnProbes {
     /// When the latest one was granted.
     pub granted_at: Option<MonoTime>,
-    /// When the first one since the latest verdict was granted.
+    /// When the first probe since the latest verdict was granted.
     pub awaited_since: Option<MonoTime>,
     /// Consecutive successes.
     pub successes: u64,
@@ -38,7 +39,7 @@ impl OwnProbes {
         self.set = (counts.total < size).then_some((set, kinds));
     }
 
-    /// Returns the number of successes, if they would end this host's HalfOpen outside an opening.
+    /// Returns the number of successes, if they would end this host's HalfOpen outside a cluster trip.
     pub fn passed(&self, policy: &Policy) -> Option<u64> {
         Some(self.successes).filter(|successes| *successes >= policy.half_open.verdict.probes()).or(self.passed_set)
     }

@@ -1,9 +1,9 @@
-//! A service's cluster state on this host: the host's own report, and its stay in an opening.
+//! A service's cluster state on this host: the host's own report, and its participation in a cluster trip.
 //!
-//! It counts the host's own calls and nothing else: what peers say never gets in here, and being in an opening is no
-//! evidence. It is emptied when the breaker closes and when an opening is left, because calls from before that say
-//! nothing about the service as it is now: a service called once a minute would otherwise be opened again by the same
-//! failures.
+//! The report counts only the host's own calls. Peer reports never enter it, and being in a cluster trip is no
+//! evidence. It is cleared when the breaker closes and when the host leaves a cluster trip, because earlier calls say
+//! nothing about the service's present health. Otherwise the same failures would trip a service that is called once a
+//! minute again.
 
 use super::cluster_trip::ClusterTrip;
 use crate::breaker::Breaker;
@@ -16,16 +16,17 @@ use crate::time::MonoTime;
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct OwnEvidence {
     pub spans: OwnSpans,
-    /// The calls that are shown but never judged: the probes of an opening, and outcomes that the breaker dropped.
+    /// The calls that are shown but never judged: the probes of a cluster trip, and outcomes that the breaker dropped.
     unjudged: Option<Box<OwnSpans>>,
     pub row: u32,
-    /// Whether the breaker is open on failures of the service: not by an operator's doing, slowness, or the host's own fault.
+    /// Whether the breaker is open because of the service's failures, rather than an operator's action, slow calls, or
+    /// the host's own fault.
     pub tripped: bool,
-    /// Its stay in an opening, if it is in one or has lately left one.
+    /// This host's participation in a cluster trip, if it is in one or has recently left one.
     pub cluster_trip: Option<Box<ClusterTrip>>,
-    /// Whether this host's last probe in the opening that it has left succeeded.
+    /// Whether this host's last probe in the cluster trip that it has left succeeded.
     pub left_after_success: bool,
-    /// The consecutive openings in which this host had demand, but no failure of its own.
+    /// The consecutive cluster trips in which this host had demand, but no failure of its own.
     pub trips_without_failure: u32,
     /// Since when the pooled calls have met the trip condition, for policies with `sustained`.
     pub tripping_since: Option<MonoTime>,
@@ -64,16 +65,16 @@ impl OwnEvidence {
     /// Updates the evidence after a local transition of the breaker.
     pub fn follow(&mut self, now: MonoTime, breaker: &Breaker) {
         match breaker.state().kind() {
-            StateKind::Open => self.tripped = self.stands(now, breaker),
+            StateKind::Open => self.tripped = self.is_trip_evidence(now, breaker),
             StateKind::Closed | StateKind::Ramping => self.forget(),
-            // HalfOpen keeps the `standing` of the trip before it.
+            // HalfOpen keeps the value of `tripped` from the trip before it.
             StateKind::HalfOpen => {}
             StateKind::ForcedOpen | StateKind::Disabled | StateKind::MetricsOnly => self.tripped = false,
         }
     }
 
-    /// Whether this host has repeatedly rejected calls for failures that it did not have. Once is normal, because an
-    /// opening protects most hosts before they fail.
+    /// Whether this host has repeatedly rejected calls for failures that it did not have. Once is normal, because a
+    /// cluster trip protects most hosts before they fail.
     pub fn has_followed_needlessly(&self) -> bool {
         self.trips_without_failure >= 2
     }
@@ -88,14 +89,14 @@ impl OwnEvidence {
         self.tripped = false;
     }
 
-    /// Whether the breaker is Open on the service's failures, or was when it entered an opening that is still Open, so
-    /// that peers judge by the same evidence. It ends with HalfOpen, so that old evidence cannot reopen the service;
-    /// a failed early probe renews it.
+    /// Whether the breaker is Open on the service's failures, or was when it entered a cluster trip that is still Open,
+    /// so that peers judge by the same evidence. This ends with HalfOpen, so that old evidence cannot reopen the
+    /// service; a failed early probe renews it.
     pub fn is_tripped(&self, breaker: &Breaker) -> bool {
         self.tripped && breaker.is_failing()
     }
 
-    fn stands(&self, now: MonoTime, breaker: &Breaker) -> bool {
+    fn is_trip_evidence(&self, now: MonoTime, breaker: &Breaker) -> bool {
         let failures = match breaker.reason().map(Reason::condition) {
             Some(Reason::ConsecutiveFailures { .. } | Reason::Count { .. } | Reason::Unusual { .. }) => true,
             Some(Reason::Rate { of: RateOf::Failures | RateOf::Timeouts | RateOf::Kind(_), .. }) => true,

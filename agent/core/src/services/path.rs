@@ -32,8 +32,8 @@ impl Path {
         &self.slots[..self.len]
     }
 
-    /// Notes for each level whether its parent's other children are healthy. Its own calls left the parent's window when
-    /// it opened.
+    /// Records for each level of the path whether its siblings are healthy. A level's own calls were removed from its
+    /// parent's window when it opened.
     #[cold]
     pub fn compare_with_siblings(self, services: &mut Services, now: MonoTime) {
         for pair in self.slots().windows(2) {
@@ -51,8 +51,8 @@ impl Path {
         ramping.or_else(|| breakers().flat_map(|breaker| breaker.policy().slow_limits()).min())
     }
 
-    /// Returns how many of `calls` identical successes can be recorded as one batch. It ends where any level reaches
-    /// its minimum throughput, because the rate is worst there and each further success improves it.
+    /// Returns how many of `calls` identical successes can be recorded as one batch. A batch ends where any level
+    /// reaches its minimum throughput, because the rate is worst there and each further success improves it.
     pub fn at_once(self, services: &Services, now: MonoTime, calls: u32) -> u16 {
         let missing = self.slots().iter().filter_map(|slot| {
             let breaker = &services.at(*slot).breaker;
@@ -62,7 +62,7 @@ impl Path {
         u16::try_from(missing.fold(calls, u32::min)).unwrap_or(u16::MAX)
     }
 
-    /// Through which children a call came to the level of a path.
+    /// Returns the children through which a call reached this level of the path.
     pub fn lineage(self, services: &Services, level: usize) -> Lineage {
         let mut lineage = [0; SEGMENTS_BELOW_MAX];
         for (serial, slot) in lineage.iter_mut().zip(self.slots()[..level].iter().rev()) {
@@ -71,7 +71,7 @@ impl Path {
         lineage
     }
 
-    /// Adds an outcome to the host's own report, and to what each child has put into it.
+    /// Adds an outcome to the host's own report for this level, and to each descendant's contribution to that report.
     #[inline]
     pub fn record_own(self, services: &mut Services, now: MonoTime, level: usize, sample: Sample) -> Option<Span> {
         let calls = services.at_mut(self.slots()[level]).evidence.record_own(now, sample)?;
@@ -85,7 +85,7 @@ impl Path {
         Some(calls)
     }
 
-    /// Notes in each child what it has put into the window of this level.
+    /// Adds an outcome to each descendant's contribution to the window of this level.
     pub fn note_in_window(self, services: &mut Services, now: MonoTime, level: usize, sample: Sample) {
         let slot = self.slots()[level];
         for (depth, below) in self.slots()[..level].iter().enumerate() {

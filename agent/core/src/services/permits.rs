@@ -42,9 +42,9 @@ pub struct Permit {
     pub until: MonoTime,
     /// The slot of its service.
     pub service: SlotId,
-    /// What each breaker of the path gave, the deepest first.
+    /// The grant from each breaker on the path, the deepest first.
     pub grants: [Grant; SEGMENTS_MAX],
-    /// Whether the end of its lease is a failed probe, or makes room for another.
+    /// Whether the permit is a probe. When its lease ends, it counts as failed, or makes room for another probe.
     pub is_probe: bool,
     /// Whether a fully enforced policy would have rejected the call.
     pub is_unenforced: bool,
@@ -119,7 +119,7 @@ impl Permits {
         PermitId::new(index, self.serial)
     }
 
-    /// The permit of this number, if it is out.
+    /// Returns the permit with this id, if it is outstanding.
     pub fn peek(&self, id: PermitId) -> Option<&Permit> {
         let cell = self.cells.get(id.index() as usize)?;
         cell.permit.as_ref().filter(|_| cell.serial == id.serial())
@@ -249,7 +249,7 @@ fn list_of(holder: Holder) -> usize {
     usize::try_from(number % HOLDER_LISTS as u64).unwrap_or(0)
 }
 
-/// With a thousand connections most lists have one holder; 32 KB.
+/// The number of hash buckets for holders, which take 32 KB. With a thousand connections, most lists have one holder.
 const HOLDER_LISTS: usize = 4_096;
 
 #[cfg(test)]

@@ -49,7 +49,8 @@ impl Services {
             .or_else(|| self.at(service.parent.filter(is_balanced)?).backlogs.usual_latency())
     }
 
-    /// Whether the caller that waits `latency` for this service waits as long for at least half of its other ones.
+    /// Whether the delay lies with the caller: the user who waits `latency` for this service waits as long for at least
+    /// half of its other services.
     pub(crate) fn is_caller_delayed(&self, now: MonoTime, service: &Service, latency: Duration) -> bool {
         let Some(caller) = service.backlogs.delayed_user(now) else { return false };
         let others = self.taken().filter(|(_, other)| other.name.top() != service.name.top());
@@ -59,7 +60,7 @@ impl Services {
         delayed > 0 && delayed * 2 >= all
     }
 
-    /// Whether the calls of this host to a service take longer than its policy says.
+    /// Returns the policy's latency limit that this host's calls to a service exceed, if any.
     pub fn exceeded(&self, now: MonoTime, name: &ServiceName) -> Option<Exceeded> {
         let policy = self.at(self.find(name.as_str())?).breaker.policy();
         let limits = [(policy.latency_critical, true), (policy.latency_warn, false)];
@@ -75,7 +76,7 @@ impl Services {
         &self.at(slot).name
     }
 
-    /// The opening that refuses or probes a service; `None` if this host or an operator decides alone.
+    /// Returns the cluster trip that a service is in; `None` if this host or an operator decides alone.
     pub fn cluster_trip_view(&self, now: MonoTime, name: &str) -> Option<ClusterTripView> {
         let service = self.view(name)?;
         service.cluster_trip().map(|cluster_trip| cluster_trip.view(now, &service.breaker))

@@ -11,9 +11,9 @@ use crate::time::MonoTime;
 pub(super) struct Renewals {
     /// When the quota was last used up.
     exhausted_at: MonoTime,
-    /// When it was to be renewed, until a later call succeeds.
+    /// When the quota is due to be renewed. It is cleared when a later call succeeds.
     retry_at: Option<MonoTime>,
-    /// Since the latest renewal.
+    /// The successes since the latest renewal.
     successes: u32,
     has_windows: bool,
 }
@@ -54,7 +54,8 @@ impl WindowRate {
         self.window.unwrap_or_default().min(if is_exhausted { OVERSLEPT } else { SLACK_MAX })
     }
 
-    /// Whether that rate has not lasted for a window yet. A higher one would use up the quota before any call showed that.
+    /// Whether the current rate has not yet lasted for a whole window. A higher rate would use up the quota before any
+    /// call showed that.
     pub(super) fn is_untried(&self) -> bool {
         Some(self.since_renewal) < self.window
     }
@@ -93,7 +94,7 @@ impl Renewals {
     }
 }
 
-/// With fewer calls in a window, the pause may be that of a lone worker which was throttled at random.
+/// The fewest successes in a window. With fewer, the pause may be that of a lone worker which was throttled at random.
 const CALLS_MIN: u32 = 5;
 
 const PAUSE_MIN: Duration = Duration::from_millis(250);

@@ -40,9 +40,9 @@ pub struct Service {
     pub is_admitted: bool,
     /// The ancestor's command that it follows.
     pub inherited: Option<Arc<RecursiveOverride>>,
-    /// Its part in each ancestor's window, the nearest first.
+    /// This service's contribution to each ancestor's window, the nearest first.
     pub contributions: Vec<Contribution>,
-    /// Unique in this incarnation; never 0.
+    /// A serial number that is unique in this incarnation of the agent; never 0.
     pub serial: u32,
     pub parent: Option<SlotId>,
     /// The child that is to blame for most of its failures, as far as is known: its slot and its serial number.
@@ -53,7 +53,7 @@ pub struct Service {
     pub backlogs: Backlogs,
     /// Set once a call to it or a descendant could wait for its permit.
     pub waiters: Option<Box<Waiters>>,
-    /// Empty unless it is half-open.
+    /// This host's current round of probes. It is empty unless the breaker is half-open.
     pub round: ProbeRound,
     pub opaque: OpaqueFailures,
     /// The recent latency of direct calls.
@@ -81,7 +81,7 @@ pub struct Service {
     pub decided: Option<Level>,
     /// Whether a client follows its outlook, or that of a descendant.
     pub is_located: bool,
-    /// Set while it is located and half-open, and no probe may start.
+    /// Set while a client follows the service, its breaker is half-open, and no probe may start.
     pub probe_wait: Option<ProbeWait>,
     /// Its currently scheduled deadline.
     pub armed: Option<MonoTime>,
@@ -101,10 +101,10 @@ pub struct Level {
     pub state: StateKind,
     /// The share of calls admitted.
     pub share: Rate,
-    /// Whether those need a permit.
+    /// Whether the admitted calls need a permit.
     pub needs_permit: bool,
     pub purpose: PermitPurpose,
-    /// When refusing ends, if known.
+    /// When the rejections end, if known.
     pub until: Option<MonoTime>,
     pub may_retry: bool,
 }
@@ -115,7 +115,7 @@ pub enum PermitPurpose {
     /// Nothing: every call that asks is allowed.
     #[default]
     Tracking,
-    /// A ramp, a limit on calls in flight, or a refusal of some users.
+    /// A ramp, a limit on calls in flight, or the rejection of some users' calls.
     Limit,
     /// The probe budget.
     Probe,
@@ -130,9 +130,9 @@ pub struct ProbeWait {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OpenEnds {
-    /// Only on the next acquire.
+    /// Open ends only on the next acquire.
     OnAcquire,
-    /// Also on a timer, for a service that was asked for in the last `DEMAND_SECONDS` seconds.
+    /// Open also ends on a timer, for a service that was asked for in the last `DEMAND_SECONDS` seconds.
     InTime,
 }
 
@@ -204,7 +204,7 @@ impl Service {
         self.is_together().then_some(self.evidence.cluster_trip.as_deref()).flatten()
     }
 
-    /// The opening to report: the one it is in, or has just left.
+    /// Returns the cluster trip to report to peers: the one that the service is in, or has just left.
     pub fn reported_cluster_trip(&self) -> Option<&ClusterTrip> {
         self.evidence.cluster_trip.as_deref().filter(|cluster_trip| cluster_trip.is_closed() || self.is_together())
     }
@@ -217,7 +217,7 @@ impl Service {
         matches!(self.breaker.state(), State::ClusterTrip { .. })
     }
 
-    /// Whether it is Open, HalfOpen or Ramping outside a cluster opening.
+    /// Whether it is Open, HalfOpen or Ramping outside a cluster trip.
     fn is_tripped_locally(&self) -> bool {
         matches!(self.breaker.state(), State::Open { .. } | State::HalfOpen { .. } | State::Ramping(_))
     }
@@ -233,12 +233,12 @@ impl Service {
         self.users.exempts_any() && self.is_tripped_locally()
     }
 
-    /// Whether its state is an ancestor's override. It gets that again after an eviction or a restart.
+    /// Whether its state comes from an ancestor's override, which it inherits again after an eviction or a restart.
     pub fn inherits_override(&self) -> bool {
         self.inherited.is_some() && self.breaker.state().local_override().is_some()
     }
 
-    /// Whether an operator lets all of its calls through.
+    /// Whether an override allows all of its calls.
     pub fn never_rejects(&self) -> bool {
         matches!(self.state(), StateKind::Disabled | StateKind::MetricsOnly)
     }
@@ -317,7 +317,7 @@ impl Service {
     /// disabled.
     pub fn withholds(&self, fate: Disposition) -> bool {
         let taken_in = matches!(fate, Disposition::InWindow(_) | Disposition::Probe(_) | Disposition::Answered);
-        // Nothing is recorded of a disabled one, here or above.
+        // The calls of a disabled service are not recorded, here or in its ancestors.
         !taken_in && !matches!(self.state(), StateKind::Closed | StateKind::ForcedOpen | StateKind::MetricsOnly)
     }
 
@@ -326,13 +326,14 @@ impl Service {
         self.last_asked.is_some_and(|at| now.since(at).as_secs() < DEMAND_SECONDS)
     }
 
-    /// When reporting a closed opening stops. It never stops during the ramp, which a new caller may need to adopt.
+    /// When reporting a closed cluster trip stops. It never stops during the ramp, which a new caller may need to
+    /// adopt.
     pub fn reported_until(&self) -> Option<MonoTime> {
         let cluster_trip = self.evidence.cluster_trip.as_ref()?;
         cluster_trip.reported_until().filter(|_| self.breaker.ramp().is_none())
     }
 
-    /// The next time at which its breaker or its opening changes without a call.
+    /// The next time at which its breaker or its cluster trip changes without a call.
     pub fn deadline(&self, now: MonoTime, ends: OpenEnds) -> Option<MonoTime> {
         let is_timed = ends == OpenEnds::InTime;
         let open_until = self.breaker.state().open_until().filter(|_| self.state() == StateKind::Open);
@@ -366,8 +367,7 @@ impl Service {
         let counts = matches!(self.state(), StateKind::Closed | StateKind::Open);
         let trips = counts.then(|| self.users.note(context.now, context.caller, sample, context.rng)).flatten();
         let Some(reason) = trips.filter(|_| notice.is_none()) else { return notice };
-        // One of its children may be to blame, which has a breaker of its own.
-        // In degraded mode, each user has many failures.
+        // A child with a breaker of its own may be to blame. And while failures are tolerated, each user has many.
         if self.breaker.is_parent || reason.is_of_failures() && self.breaker.tolerance(context.now).is_some() {
             self.users.excuse(context.now, context.caller);
             return None;

@@ -1,7 +1,7 @@
-//! Isolates the users of a host: one user's failures do not get another's calls refused.
+//! Isolates the users of a host: one user's failures do not get another's calls rejected.
 //!
 //! Applications of several users may ask one agent, and may have different rights at the service. All their calls are
-//! counted together, so that a service that is down is refused soon. Where more than one user calls, each also has a
+//! counted together, so that a service that is down trips soon. Where more than one user calls, each also has a
 //! separate breaker with the same policy:
 //!
 //! - When a service opens, a user whose calls do not fail is *exempt*. The exemption ends after two consecutive
@@ -9,7 +9,7 @@
 //! - If a user's breaker trips first, the service opens even though the combined calls would not trip it. One user's
 //!   successes must not hide another's failures.
 //!
-//! An opening of the cluster holds for all users, because it rests on several hosts.
+//! A cluster trip applies to all users, because it rests on the evidence of several hosts.
 //!
 //! The agent cannot verify a report, so a false one must affect only its sender. For the same reason, a breaker that is
 //! open for one user alone is no evidence for the cluster. The price is two failed calls for each additional user when
@@ -27,7 +27,7 @@ use crate::policy::Policy;
 use crate::reason::Reason;
 use crate::time::MonoTime;
 
-/// On whose behalf something is done.
+/// The user on whose behalf an operation runs.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Caller {
     /// No user: a timer fired.
@@ -41,9 +41,9 @@ pub enum Caller {
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Users {
-    /// The only one so far.
+    /// The only user so far, until a second one calls.
     only: Option<Caller>,
-    /// All of them, where there are several.
+    /// All users, once there are several.
     each: Vec<User>,
     /// Whether the service has opened by calls of this host, and has not closed since.
     has_opened: bool,
@@ -65,7 +65,7 @@ enum UserHealth {
     Unknown,
     /// A call succeeded.
     Well,
-    /// The calls fail, so the user is refused.
+    /// The user's calls fail, so they are rejected.
     Rejected,
 }
 
@@ -135,7 +135,7 @@ impl Users {
         self.each[index].note(now, sample, rng)
     }
 
-    /// The service's own breaker has changed its state; the last call was that of `by`.
+    /// Updates the users after a transition of the service's breaker. `by` made the last call.
     pub fn follow(&mut self, now: MonoTime, by: Caller, change: &Transition) {
         let by_others = matches!(
             change.reason,
@@ -152,7 +152,7 @@ impl Users {
         }
     }
 
-    /// The service has opened by calls of this host, the last of which was that of `by`.
+    /// Records that this host's calls have opened the service. `by` made the last of them.
     fn opened(&mut self, now: MonoTime, from: StateKind, by: Caller) {
         self.has_opened = self.only.is_some() || !self.each.is_empty();
         for user in &mut self.each {
@@ -169,7 +169,7 @@ impl Users {
         }
     }
 
-    /// Resets the users, because the service is now refused to none of them, or to all for another reason.
+    /// Resets the users, because the service now rejects the calls of none of them, or of all for another reason.
     pub fn closed(&mut self, now: MonoTime) {
         if self.has_opened {
             (self.has_opened, self.for_one) = (false, false);

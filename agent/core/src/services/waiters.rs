@@ -1,8 +1,9 @@
-//! Orders the calls of a host while a ramp, `max_concurrent` or the [pace of jobs](super::job_pace) refuses some.
+//! Orders the calls of a host while a ramp, `max_concurrent` or the [pace of jobs](super::job_pace) refuses some
+//! attempts.
 //!
 //! - An earlier [class](WaitClass) goes first. In a ramp, the calls of later classes do not count against its limit.
 //!   `max_concurrent` is strict, so later classes leave the slots that earlier ones have needed in the last 10 s.
-//! - A class that nine calls have passed gets the next permit.
+//! - A class that nine calls have overtaken gets the next permit.
 //! - A queue that has been refused for a second goes before those that have waited half as long. Otherwise the process
 //!   that frees a slot would always take it again.
 
@@ -16,7 +17,7 @@ use crate::time::MonoTime;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Waiters {
-    /// By [`WaitClass`]. The first stays empty.
+    /// The state of each [`WaitClass`]. The first stays empty.
     classes: [Class; 3],
     pub pace: JobPace,
 }
@@ -24,12 +25,12 @@ pub struct Waiters {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 struct Class {
     in_flight: u64,
-    /// Until when it counts as asking for permits, and as being refused.
+    /// Until when the class counts as asking for permits, and as being refused.
     asks_until: MonoTime,
     refused_until: MonoTime,
-    /// The permits of earlier classes since it was refused.
+    /// The permits granted to earlier classes while this class was being refused.
     passed_by: u32,
-    /// Since when its oldest queue is refused, and until when that applies.
+    /// Since when the oldest queue of this class has been refused, and until when that record is valid.
     oldest: (MonoTime, MonoTime),
     /// The most slots that earlier classes needed in each second.
     needed: Trailing<u64, 10>,
@@ -40,7 +41,8 @@ impl Class {
         self.passed_by >= PASSED_MAX && now < self.refused_until
     }
 
-    /// The busiest second is left out, so that one burst does not idle the service.
+    /// Returns the slots to leave free for earlier classes. The busiest second is left out, so that one burst does not
+    /// idle the service.
     fn reserved(&self, now: MonoTime) -> u64 {
         let seconds = self.needed.left(now.count_of(SECOND)).iter();
         let (most, next) = seconds.fold((0, 0), |(most, next), slots| (most.max(*slots), next.max(most.min(*slots))));
@@ -49,7 +51,8 @@ impl Class {
 }
 
 impl Waiters {
-    /// Records an acquire beside `in_flight` calls of all classes. Returns its priority, unless no waiting call asks.
+    /// Records an acquire while `in_flight` calls of all classes are in flight. Returns its priority, or `None` if
+    /// neither this call nor one of a later class can wait.
     pub fn asked(&mut self, now: MonoTime, wait: Wait, in_flight: u64) -> Option<Priority> {
         let own = wait.class as usize;
         for later in own + 1..self.classes.len() {
@@ -72,7 +75,7 @@ impl Waiters {
         self.classes[wait.class as usize].is_owed(now)
     }
 
-    /// Whether a call leaves its permit to another.
+    /// Whether a call must leave the next permit to another call.
     pub fn yields(&self, now: MonoTime, wait: Wait, in_flight: u64, max_concurrent: Option<u64>) -> bool {
         let (own, waited) = (wait.class as usize, now.since(wait.since));
         let class = &self.classes[own];

@@ -57,7 +57,7 @@ impl Clocks {
         (agreeing >= 2 && agreeing * 2 > clocks.len()).then_some(cluster_ms)
     }
 
-    /// What all known clocks say now, in ascending order.
+    /// Returns the current readings of all known clocks, in ascending order.
     fn readings(&self, now: MonoTime, own_ms: u64) -> Vec<u64> {
         let recent = self.samples.values().filter(|sample| now.since(sample.at) < SAMPLE_LIFE);
         let current = |sample: &Sample| sample.clock_ms + now.since(sample.at).as_millis() as u64;
@@ -76,13 +76,14 @@ pub fn agree(one_ms: u64, other_ms: u64) -> bool {
 /// reach each other, take effect in the order in which they were given.
 pub const SKEW_MAX: Duration = Duration::from_secs(2);
 
-/// Peers sampled. With this host's clock, the median of seven outvotes three wrong ones.
+/// The most peers whose clocks are sampled. With this host's clock, the median of seven outvotes three wrong ones.
 pub const SAMPLES_MAX: usize = 6;
 
 /// How long a sample counts. A monotonic clock that drifts by 50 ppm stays within the tolerance for eleven hours.
 const SAMPLE_LIFE: Duration = Duration::from_secs(6 * 3_600);
 
-/// The year 6429. It leaves as many stamps again for overrides that follow one with such a stamp.
+/// The highest clock reading that is accepted, in the year 6429. It is half of the highest stamp, so later overrides
+/// can still get higher stamps.
 const CLOCK_MAX: u64 = 1 << 47;
 
 #[cfg(test)]

@@ -44,15 +44,15 @@ pub struct Subject {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Command {
-    /// Refuse every call.
+    /// Reject every call.
     ForceOpen,
-    /// Let every call through and record nothing.
+    /// Allow every call, and record nothing.
     Disable,
-    /// Record and report, never refuse.
+    /// Allow every call, but record and report the outcomes.
     MetricsOnly,
-    /// Close now, automatic from then on.
+    /// Close the breaker now, and return to automatic operation.
     ForceClose,
-    /// As force-close, and forget the backoff.
+    /// Like `ForceClose`, and also reset the backoff.
     Reset,
     /// The service is being deployed: it trips sooner where detection is adaptive.
     Deploy,
@@ -93,8 +93,8 @@ impl ClusterOverride {
         Subject { service: self.service.clone(), is_deploy: self.command == Command::Deploy }
     }
 
-    /// The `host` of an override that `node` issues for all pools. No node id has a colon, and agents that know nothing
-    /// of fleets keep the mark.
+    /// Returns the `host` field for a fleet-wide override that `node` issues. The prefix is unambiguous because no node
+    /// id has a colon, and agents without fleet support pass it on unchanged.
     pub fn host_for_fleet(node: &str) -> HostId {
         HostId::new(&format!("{FLEET_PREFIX}{node}"))
     }
@@ -128,7 +128,7 @@ impl ClusterOverride {
         LocalOverride { uid: self.uid, reason: self.reason.clone(), until }
     }
 
-    /// Whether it holds and has time left.
+    /// Whether it is a lasting command that has not expired.
     pub fn is_in_force(&self) -> bool {
         !self.has_ended() && self.lasting.is_none_or(|lasting| self.age < lasting)
     }

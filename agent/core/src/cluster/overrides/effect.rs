@@ -12,7 +12,7 @@ pub enum Effect {
     Apply(ClusterOverride),
     /// End the override or deploy, if there is one. An old force-close must not close a service that is failing now.
     Lift(Option<ClusterOverride>),
-    /// A later command for this host stands.
+    /// Change nothing, because a later command for this host alone takes precedence.
     Keep,
 }
 

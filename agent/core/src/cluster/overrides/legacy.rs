@@ -1,4 +1,4 @@
-//! When overrides travel on the state plane, for peers of a release without the register.
+//! Exchanges overrides through the state plane with peers of an older release, which have no register.
 
 use std::collections::BTreeMap;
 
@@ -19,8 +19,8 @@ impl OverrideRegister {
         self.for_legacy_peers(now, me, &replicas.map(|peer| peer.node.clone()).collect::<Vec<_>>())
     }
 
-    /// Merges a published override, unless its publisher has the register and so the exact one. Returns whether the
-    /// register has changed.
+    /// Merges a published override. It is ignored if its publisher has the register, because replication then delivers
+    /// an exact copy. Returns whether the register has changed.
     pub fn receive_published(
         &mut self,
         now: MonoTime,

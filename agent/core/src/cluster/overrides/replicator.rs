@@ -1,7 +1,7 @@
 //! Keeps the override register equal on all hosts, and samples the peers' clocks.
 //!
 //! A new override is pushed to all live peers (`push`). Whatever that misses is repaired here: each host publishes a
-//! checksum of its register, and fetches the differing shards from a peer whose checksum is another.
+//! checksum of its register, and fetches the differing shards from a peer with a different checksum.
 
 use ::core::net::SocketAddr;
 use std::time::Duration;
@@ -26,7 +26,7 @@ pub struct Replicator {
     next_sample: MonoTime,
 }
 
-/// What became of a pushed override.
+/// The result of receiving a pushed override.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Pushed {
     /// The register has changed.

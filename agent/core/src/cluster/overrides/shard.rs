@@ -1,4 +1,4 @@
-//! One shard of the register: the latest order of each subject whose name hashes to it.
+//! One shard of the register: the latest override of each subject whose name hashes to it.
 //!
 //! An ended override stays as a tombstone, so that a host that was absent cannot bring back what it replaced.
 //! Tombstones are bounded by number, not by time. When the oldest is dropped, its stamp becomes the shard's *horizon*.

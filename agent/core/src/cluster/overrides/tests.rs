@@ -1,4 +1,4 @@
-//! The register under any order of delivery, after absences, at its limits, and beside agents without it.
+//! Tests the register under any order of delivery, after absences, at its limits, and with agents that lack it.
 
 use proptest::prelude::*;
 
@@ -93,7 +93,7 @@ fn all_hosts_end_with_the_latest_command_whoever_meets_whom() {
 }
 
 #[test]
-fn a_command_wins_over_one_that_its_host_knows_even_if_its_clock_is_behind() {
+fn new_command_outranks_known_one_despite_slow_clock() {
     let mut overrides = OverrideRegister::default();
     let first = issue(&mut overrides, 9_000, cluster_override(S, "z", Command::ForceOpen, None));
     let second = overrides.stamp(at(9_001), 5, cluster_override(S, "a", Command::ForceClose, None)).unwrap();
@@ -146,7 +146,7 @@ fn an_old_release_only_lifts_an_override() {
 }
 
 #[test]
-fn a_local_command_stands_against_an_earlier_order_that_arrives_later() {
+fn local_command_outranks_earlier_override_that_arrives_late() {
     let (mut first, mut isolated) = (OverrideRegister::default(), OverrideRegister::default());
     let opened = issue(&mut first, 10, cluster_override(S, "a", Command::ForceOpen, None));
     isolated.record_local(at(20), cluster_override(S, "b", Command::Disable, None));
@@ -231,7 +231,7 @@ fn invalid_stamps_and_shards_are_ignored() {
 }
 
 #[test]
-fn a_new_command_of_a_legacy_agent_wins_and_a_stale_one_does_not() {
+fn legacy_command_wins_only_if_new() {
     let old = HostId::new("old");
     let counted = |age| ClusterOverride {
         number: 1,
@@ -258,7 +258,7 @@ fn legacy_agents_receive_an_expired_override_as_a_force_close() {
 }
 
 #[test]
-fn few_hosts_publish_an_order_for_legacy_agents_and_none_after_its_end() {
+fn only_carriers_publish_for_legacy_agents_until_expiry() {
     let hosts: Vec<HostId> = (0..100).map(|number| HostId::new(&format!("host-{number}"))).collect();
     let mut overrides = OverrideRegister::default();
     issue(&mut overrides, 1, cluster_override(S, "gone", Command::Disable, Some(60)));

@@ -1,8 +1,8 @@
-//! One peer as a caller of a service: its calls, its opening, and whether it counts.
+//! One peer as a caller of a service: its calls, its cluster trip, and whether its evidence counts.
 //!
-//! Calls from before this host closed an opening are stale, because probes have succeeded since. As evidence they would
-//! reopen the service as soon as it closed, and again for each peer that learns late. So they are filtered out of a
-//! peer's report.
+//! Calls from before this host closed a cluster trip are stale, because probes have succeeded since. As evidence they
+//! would reopen the service as soon as it closed, and again for each peer that learns late. So they are filtered out of
+//! a peer's report.
 
 use std::time::Duration;
 
@@ -16,26 +16,26 @@ use crate::policy::Rate;
 pub struct CallingPeer<'a> {
     pub host: &'a HostId,
     pub status: &'a HostStatus,
-    /// How often it calls, in calls per 1,000 s; 0 if it does not say.
+    /// The peer's call rate, in calls per 1,000 s; 0 if it publishes none.
     pub rate: u32,
     /// Its latest report, with its age.
     pub latest: Option<(&'a PeerReport, Duration)>,
 }
 
 impl<'a> CallingPeer<'a> {
-    /// Returns its reported calls since this host last closed an opening, and the report's age.
+    /// Returns its reported calls since this host last closed a cluster trip, and the report's age.
     pub fn spans(self, cutoff: Cutoff) -> (Spans, Duration) {
         let Some((latest, age)) = self.latest else { return (Spans::default(), Duration::ZERO) };
         let mut spans = latest.digest.spans;
         match &latest.digest.participation {
-            // It is still in an opening that is closed here: all of them are from before.
+            // The peer is still in a trip that this host has left, so all its calls are stale.
             Some(participation) if participation.is_in() && participation.number <= cutoff.left_number => {
                 return (Spans::default(), age);
             }
-            // It is in a later one, or has closed this one too, and forgot what was before.
+            // The peer is in a later trip, or has closed this one too, so it has discarded its earlier calls.
             Some(participation) if participation.is_in() || participation.number >= cutoff.left_number => {}
-            // It was not in the opening, and still counts calls from before: a span that reaches back so far takes the calls of
-            // the longest that does not.
+            // The peer was not in the trip, and still counts calls from before the close. Each span that reaches back
+            // that far is replaced by the longest span that does not.
             Some(_) | None => {
                 let mut since = Span::default();
                 for (index, counted) in spans.iter_mut().enumerate() {
@@ -59,20 +59,20 @@ impl<'a> CallingPeer<'a> {
         (u64::from(self.rate).saturating_mul(period.as_secs()) / 1_000).max(calls.saturating_sub(failed).into())
     }
 
-    /// Its stay in an opening, if it is in one.
+    /// Returns the peer's participation in a cluster trip, if it is still in one.
     pub fn participation(self) -> Option<&'a Participation> {
         self.latest
             .and_then(|(latest, _)| latest.digest.participation.as_ref())
             .filter(|participation| participation.is_in())
     }
 
-    /// Whether it says that it fails where others do not.
+    /// Whether the peer reports that it is an outlier.
     pub fn is_outlier(self) -> bool {
         self.status.outlier || self.latest.is_some_and(|(latest, _)| latest.digest.flags.outlier)
     }
 
-    /// Whether its own breaker is Open on the service's failures. A trip is ignored if it belongs to an opening that
-    /// this host has left, or predates the last close here.
+    /// Whether the peer's own breaker is Open because of the service's failures. That is ignored if it belongs to a
+    /// cluster trip that this host has left, or predates this host's last close.
     pub fn is_tripped(self, cutoff: Cutoff) -> bool {
         let Some((latest, age)) = self.latest.filter(|(latest, _)| latest.digest.flags.tripped) else { return false };
         match self.participation() {
@@ -87,7 +87,7 @@ impl<'a> CallingPeer<'a> {
         age < span(SPANS - 1) && (self.is_tripped(cutoff) || spans[SPANS - 1].failed > 0)
     }
 
-    /// The ramp it is on, with the number of the opening that it followed.
+    /// The ramp it is on, with the number of the cluster trip that it followed.
     pub fn ramp(self) -> Option<(u64, Rate)> {
         let digest = &self.latest?.0.digest;
         Some((digest.participation?.number, digest.ramp.as_ref()?.share))

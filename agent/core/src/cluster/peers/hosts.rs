@@ -11,9 +11,9 @@ pub struct Member {
     last_contact: Option<Moment>,
     /// It announced its departure, and can only return as a new incarnation.
     has_left: bool,
-    /// Whether membership knows it.
+    /// Whether the peer is in the member list.
     pub(super) is_listed: bool,
-    /// Whether membership finds it live; `None` until it first does.
+    /// Whether the member list shows the peer as live; `None` until it first does.
     is_live: Option<bool>,
     /// When it became live again after a silence.
     pub(super) returned: Option<MonoTime>,
@@ -21,7 +21,7 @@ pub struct Member {
 }
 
 impl Member {
-    /// Begins another incarnation. What membership says of the host stays.
+    /// Begins a new incarnation. The fields that mirror the member list are kept.
     pub(super) fn restart(&mut self, incarnation: u64) {
         (self.incarnation, self.last_contact, self.has_left, self.status) =
             (incarnation, None, false, HostStatus::default());

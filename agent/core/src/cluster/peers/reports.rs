@@ -1,4 +1,4 @@
-//! Peer reports on one service: each peer's rate and newest report, and the opening numbers.
+//! Peer reports on one service: each peer's rate and newest report, and the trip numbers.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -16,10 +16,10 @@ pub struct ServiceReports {
     pub(super) is_queued: bool,
 }
 
-/// What one peer says of one service.
+/// One peer's rate and latest report for one service.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ServiceReport {
-    /// How often it calls, in calls per 1,000 s; 0 if it does not say.
+    /// The peer's call rate, in calls per 1,000 s; 0 if it publishes none.
     pub rate: u32,
     latest: Option<Box<LatestReport>>,
 }
@@ -33,7 +33,7 @@ pub struct LatestReport {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Validity {
-    /// Until it is withdrawn.
+    /// The report is valid until it is withdrawn.
     Holds,
     /// Received only by alerts, which are never withdrawn.
     Alerted,
@@ -43,13 +43,14 @@ enum Validity {
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct TripNumbers {
-    /// The highest this host has left.
+    /// The number of the highest cluster trip that this host has left.
     pub left: u64,
-    /// The highest ever heard.
+    /// The highest trip number that this host has seen.
     pub highest: u64,
-    /// The highest that a peer reports as closed.
+    /// The number of the highest cluster trip that a peer reports as closed.
     pub closed: u64,
-    /// The one that this host left without probes, by an operator's action or for lack of calls, if it left none since.
+    /// The trip that this host left without probes, by an operator's action or for lack of calls. `None` once it has
+    /// left another.
     pub left_unprobed: Option<u64>,
     closed_here: Option<MonoTime>,
 }
@@ -57,9 +58,9 @@ pub struct TripNumbers {
 /// The boundary before which evidence is stale on this host.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Cutoff {
-    /// The highest opening this host has left.
+    /// The highest cluster trip this host has left.
     pub left_number: u64,
-    /// How long ago it closed the last one; forever if it closed none.
+    /// How long ago this host last closed a cluster trip; `Duration::MAX` if it never has.
     pub closed_ago: Duration,
 }
 
@@ -173,7 +174,7 @@ impl LatestReport {
 }
 
 impl TripNumbers {
-    /// Records a peer's stay.
+    /// Records a peer's participation in a cluster trip.
     pub fn record_participation(&mut self, participation: &Participation) {
         self.receive(participation.number);
         if participation.phase == Phase::Closed {
@@ -181,18 +182,18 @@ impl TripNumbers {
         }
     }
 
-    /// Records that an opening with this number exists.
+    /// Records that a cluster trip with this number exists.
     pub fn receive(&mut self, number: u64) {
         self.highest = self.highest.max(number);
     }
 
-    /// Records that this host closed an opening.
+    /// Records that this host closed a cluster trip.
     pub fn close(&mut self, now: MonoTime, number: u64) {
         self.leave(number);
         self.closed_here = Some(now);
     }
 
-    /// Records that an operator closed all known openings. That is no evidence of recovery.
+    /// Records that an operator closed all known cluster trips. That is no evidence of recovery.
     pub fn close_by_hand(&mut self, now: MonoTime) {
         if self.highest > 0 {
             self.close(now, self.highest);
@@ -200,7 +201,7 @@ impl TripNumbers {
         }
     }
 
-    /// Records that this host left an opening for lack of calls.
+    /// Records that this host left a cluster trip for lack of calls.
     pub fn leave_unused(&mut self, number: u64) {
         self.leave(number);
         self.left_unprobed = Some(number);
@@ -211,7 +212,7 @@ impl TripNumbers {
         Cutoff { left_number: self.left, closed_ago }
     }
 
-    /// Records that this host left an opening.
+    /// Records that this host left a cluster trip.
     pub fn leave(&mut self, number: u64) {
         self.receive(number);
         self.left = self.left.max(number);

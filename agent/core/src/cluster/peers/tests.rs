@@ -1,4 +1,4 @@
-//! What is kept of what peers say, and what is not.
+//! Tests which peer reports are kept, and for how long.
 
 use super::*;
 use crate::breaker::state::StateKind;
@@ -30,7 +30,7 @@ fn failed(peers: &Peers, now: MonoTime) -> Vec<u32> {
     peers.callers(now, &name()).map(|caller| caller.spans(Cutoff::NONE).0[6].failed).collect()
 }
 
-/// How many others are heard, and how many known.
+/// Returns the numbers of reachable peers and of known peers.
 fn company(peers: &Peers, now: MonoTime) -> (usize, usize) {
     let count = |within| peers.hosts.values().filter(|host| host.is_reachable(now, within)).count();
     (count(peers.reach.reachable_for), count(peers.reach.known_for))
@@ -50,7 +50,7 @@ fn the_newest_counts_in_whatever_order_they_come() {
 }
 
 #[test]
-fn the_same_heard_twice_is_as_old_as_its_older_reading() {
+fn duplicate_report_keeps_the_greater_age() {
     let mut peers = no_peers();
     let old = PeerReport { age: Duration::from_secs(2), ..peer_report("a", 1, 1, 1) };
     peers.receive(at(5_000), &peer_report("a", 1, 1, 1), BY_STATE);
@@ -60,7 +60,7 @@ fn the_same_heard_twice_is_as_old_as_its_older_reading() {
 }
 
 #[test]
-fn what_was_made_before_our_own_start_is_as_old_as_it_says() {
+fn report_from_before_startup_keeps_its_age() {
     let mut peers = no_peers();
     let old = PeerReport { age: Duration::from_secs(2), ..peer_report("a", 1, 1, 1) };
     peers.receive(at(100), &old, BY_STATE);
@@ -68,7 +68,7 @@ fn what_was_made_before_our_own_start_is_as_old_as_it_says() {
 }
 
 #[test]
-fn what_was_withdrawn_does_not_come_back_late_and_newer_does() {
+fn withdrawn_report_is_replaced_only_by_a_newer_one() {
     let mut peers = no_peers();
     peers.receive(at(0), &peer_report("a", 1, 2, 2), BY_STATE);
     peers.withdrawn(at(10), &HostId::new("a"), &name());
@@ -79,7 +79,7 @@ fn what_was_withdrawn_does_not_come_back_late_and_newer_does() {
 }
 
 #[test]
-fn what_was_withdrawn_makes_room_in_time() {
+fn withdrawn_report_is_dropped_after_ten_seconds() {
     let mut peers = no_peers();
     peers.receive(at(0), &peer_report("a", 1, 1, 1), BY_STATE);
     peers.withdrawn(at(10), &HostId::new("a"), &name());
@@ -99,7 +99,7 @@ fn a_peer_counts_for_three_seconds_and_is_known_for_a_minute() {
 }
 
 #[test]
-fn half_of_the_cluster_is_enough_and_one_that_knows_nobody_hears_all() {
+fn host_is_isolated_only_below_half_of_the_cluster() {
     for (heard, known, few) in [(0, 0, false), (0, 1, false), (0, 2, true), (1, 3, false), (1, 4, true), (2, 4, false)]
     {
         let mut peers = no_peers();
@@ -112,7 +112,7 @@ fn half_of_the_cluster_is_enough_and_one_that_knows_nobody_hears_all() {
 }
 
 #[test]
-fn who_said_goodbye_counts_nowhere_until_its_next_life() {
+fn departed_peer_is_ignored_until_its_next_incarnation() {
     let mut peers = no_peers();
     let host = HostId::new("a");
     let view = |incarnation, left| HostView {
@@ -130,7 +130,7 @@ fn who_said_goodbye_counts_nowhere_until_its_next_life() {
 }
 
 #[test]
-fn who_is_listed_no_more_is_forgotten_with_all_it_said_after_a_minute() {
+fn unlisted_peer_is_forgotten_after_a_minute() {
     let mut peers = no_peers();
     peers.receive(at(0), &peer_report("a", 1, 1, 1), BY_STATE);
     peers.record_status(&HostId::new("a"), 1, HostStatus { rates: vec![(name(), 7)], ..HostStatus::default() });
@@ -154,7 +154,7 @@ fn rates_are_replaced_by_those_told_next() {
 }
 
 #[test]
-fn testimonies_are_kept_to_the_limit_and_dropped_beyond_while_known_ones_are_renewed() {
+fn full_store_drops_new_reports_but_updates_known_ones() {
     let mut peers = no_peers();
     let of = |number: usize, sequence| {
         let mut latest = peer_report("a", 1, sequence, 1);
@@ -181,7 +181,7 @@ fn hosts_are_kept_to_the_limit() {
 }
 
 #[test]
-fn numbers_of_openings_stay_known_after_all_is_quiet_and_to_a_limit() {
+fn trip_numbers_outlive_reports_up_to_a_limit() {
     let mut peers = no_peers();
     for number in 0..=QUIET_MAX {
         let mut latest = peer_report("a", 1, 1, 1);
@@ -210,7 +210,7 @@ fn peers_that_come_and_go_take_no_numbers_with_them() {
 }
 
 #[test]
-fn a_number_no_cluster_comes_to_is_dropped() {
+fn report_with_impossible_trip_number_is_dropped() {
     let mut peers = no_peers();
     for (number, heard) in [(0, false), (1, true), (NUMBER_MAX, true), (NUMBER_MAX + 1, false)] {
         let mut latest = peer_report("a", 1, 1 + number, 1);
@@ -223,7 +223,7 @@ fn a_number_no_cluster_comes_to_is_dropped() {
 }
 
 #[test]
-fn what_only_an_alert_told_goes_after_a_minute_and_what_the_state_plane_told_stays() {
+fn alert_expires_unless_the_state_plane_confirms_it() {
     const BY_ALERT: Channel = Channel::Alert;
     for (ways, kept) in [
         (vec![BY_ALERT], 0),
@@ -246,7 +246,7 @@ fn what_only_an_alert_told_goes_after_a_minute_and_what_the_state_plane_told_sta
 }
 
 #[test]
-fn who_gossips_slowly_is_heard_for_longer() {
+fn slow_gossip_keeps_peers_reachable_for_longer() {
     let heard_at_the_end_of = |interval: u64, ms: u64| {
         let mut peers = Peers::new(PeerTimeouts::of_gossip_every(Duration::from_millis(interval)));
         peers.receive(at(0), &peer_report("a", 1, 1, 1), BY_STATE);
@@ -258,7 +258,7 @@ fn who_gossips_slowly_is_heard_for_longer() {
 }
 
 #[test]
-fn one_given_by_name_is_alive_in_whatever_life_it_speaks() {
+fn static_member_is_reachable_in_any_incarnation() {
     let mut peers = no_peers();
     peers.receive(at(0), &peer_report("a", 7, 1, 1), BY_STATE);
     let view =

@@ -2,10 +2,10 @@
 //!
 //! **Silence.** Healthy hosts send few reports. If a caller reports fewer calls than its published rate implies, the
 //! missing ones count as successes. But calls are discrete and random: among callers that average a quarter of a call
-//! per span, three quarters have none to report. So the pool as a whole is filled up to the sum of all rates. A caller
-//! above its rate offsets at most one call of the others, or a busy outlier would cancel their silence. (Filled up
-//! host by host, a dead service that 100 hosts each call once a minute would seem to fail half its calls, and never
-//! open.)
+//! per span, three quarters have none to report. So the pooled calls as a whole are filled up with successes to the sum
+//! of all rates. A caller above its rate offsets at most one call of the others, or a busy outlier would cancel their
+//! silence. (Filled up host by host, a dead service that 100 hosts each call once a minute would seem to fail half its
+//! calls, and never trip.)
 //!
 //! Calls and rates are in millionths here, so that many small fractions make a whole. Sums saturate: no count a peer
 //! could send overflows them, and their order does not matter.
@@ -20,7 +20,7 @@ pub(super) struct Witnesses<'a> {
     pub(super) witnesses: &'a [&'a Witness<'a>],
 }
 
-/// Their calls in one span.
+/// The pooled calls of one span.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct CombinedCalls {
     pub(super) calls: u64,
@@ -41,7 +41,8 @@ impl Quorum {
 }
 
 impl<'a> Witnesses<'a> {
-    /// Returns the shortest span that has enough calls or trips without them, else the longest, with its pool.
+    /// Returns the index and the pooled calls of the span to judge: the shortest that has enough calls or trips without
+    /// them, or else the longest.
     pub(super) fn judged(&self) -> (usize, CombinedCalls) {
         let shortest = self.criteria.shortest_span.min(SPANS - 1);
         let mut pools = (shortest..SPANS).map(|index| (index, self.combined(index)));
@@ -52,7 +53,7 @@ impl<'a> Witnesses<'a> {
             .unwrap_or_default()
     }
 
-    /// Whether it trips though there are fewer calls than the minimum.
+    /// Whether a span trips even though it has fewer calls than the minimum.
     fn is_sure(&self, index: usize, combined: &CombinedCalls) -> bool {
         combined.failed >= self.criteria.failed_needed(self.criteria.minimum) && self.failing(index).is_reached()
     }
@@ -84,7 +85,7 @@ impl<'a> Witnesses<'a> {
     fn agreement(&self, index: usize, is_such: impl Fn(&SpanEvidence) -> bool) -> Quorum {
         let of_all = (u64::from(self.count()) * QUORUM_PERCENT as u64).div_ceil(100) * PARTS;
         let most = (of_all / QUORUM_REPORTED_MIN).max(PARTS);
-        let stand_for = self.reports(index).filter(|(_, heard)| is_such(heard)).map(|(witness, heard)| {
+        let represented = self.reports(index).filter(|(_, heard)| is_such(heard)).map(|(witness, heard)| {
             let reported = aged_span(&witness.spans, SPANS - 1, witness.age).calls;
             let reported = (u64::from(reported) * PARTS) >> (2 * (SPANS - 1 - index));
             // One call may be chance; further calls show the host's real rate.
@@ -92,7 +93,8 @@ impl<'a> Witnesses<'a> {
             let chance = if heard.tripped { PARTS } else { often };
             (PARTS * PARTS / chance.clamp(1, PARTS)).min(most)
         });
-        let (hosts, all) = stand_for.fold((0, 0), |(hosts, all): (u64, u64), one| (hosts + 1, all.saturating_add(one)));
+        let (hosts, all) =
+            represented.fold((0, 0), |(hosts, all): (u64, u64), one| (hosts + 1, all.saturating_add(one)));
         let alike = of_all.saturating_mul(hosts.max(1)).div_ceil(all.max(PARTS));
         let needed = match self.criteria {
             Criteria { switches, .. } if !switches.quorum => 1,
@@ -106,7 +108,7 @@ impl<'a> Witnesses<'a> {
         u32::try_from(self.witnesses.len()).unwrap_or(u32::MAX)
     }
 
-    /// Whether our own calls in this span go well.
+    /// Whether this host has made several calls in this span, and they fail at under half the threshold rate.
     pub(super) fn first_hand_good(&self, index: usize) -> bool {
         self.own(index).is_some_and(|own| {
             let (calls, failed) = (own.calls / PARTS, own.failed / PARTS);
@@ -132,11 +134,11 @@ impl<'a> Witnesses<'a> {
         let Span { calls, failed } = aged_span(&witness.spans, index, witness.age);
         let (calls, failed) = (u64::from(calls) * PARTS, u64::from(failed.min(calls)) * PARTS);
         let span_ms = u64::try_from(span(index).as_millis()).unwrap_or(u64::MAX);
-        // Per 1,000 s: a rate of one is a millionth of a call in a millisecond.
+        // Rates are per 1,000 s, so a rate of one is a millionth of a call per millisecond.
         let expected = if witness.in_cluster_trip { 0 } else { u64::from(witness.rate) * span_ms };
         let promised = if self.criteria.switches.silence && !witness.myself { expected } else { 0 };
         let by_rate = failed >= PARTS / 2 && self.criteria.threshold.is_reached_by(failed, calls.max(promised));
-        let tripped = witness.stands();
+        let tripped = witness.has_fresh_trip();
         SpanEvidence { calls, failed, expected, promised, failing: tripped || by_rate, tripped }
     }
 }
@@ -147,7 +149,7 @@ impl Witness<'_> {
         self.age < span(SPANS - 1)
     }
 
-    fn stands(&self) -> bool {
+    fn has_fresh_trip(&self) -> bool {
         self.tripped && self.is_fresh()
     }
 
@@ -172,8 +174,8 @@ struct SpanEvidence {
 /// The fixed-point scale of calls and hosts: rates produce small fractions of both.
 const PARTS: u64 = 1_000_000;
 
-/// Fewest hosts, heard in one span, that can stand for the others of the quorum. Chosen by feel: two unlucky calls of
-/// infrequent callers must not complete the quorum of a few busy outliers.
+/// Fewest hosts, heard in one span, that can represent a whole quorum. Chosen by feel: two unlucky calls of infrequent
+/// callers must not complete the quorum of a few busy outliers.
 const QUORUM_REPORTED_MIN: u64 = 5;
 
 /// Fewest local calls that can overrule peers: two successes may be luck.

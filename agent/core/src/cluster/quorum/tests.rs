@@ -1,4 +1,4 @@
-//! Each number of the rule, on it and one step past it, and what each protection is there for.
+//! Tests each threshold of the quorum rule at its boundary, and the purpose of each protection.
 
 use std::time::Duration;
 
@@ -16,7 +16,7 @@ const BAR: Criteria = Criteria {
     is_corroborated: false,
 };
 
-/// As many calls in every span: all of them came just now.
+/// Returns the same counts in every span, as if all calls had just been made.
 const fn now(calls: u32, failed: u32) -> Spans {
     [Span { calls, failed }; SPANS]
 }
@@ -32,9 +32,9 @@ fn judged(witnesses: &[Witness<'_>]) -> Judgement {
     judge(&BAR, None, witnesses)
 }
 
-fn without(guard: &str) -> Criteria {
+fn without(rule: &str) -> Criteria {
     let mut switches = RuleSwitches::ON;
-    *switches.named(guard).unwrap() = false;
+    *switches.named(rule).unwrap() = false;
     Criteria { switches, ..BAR }
 }
 
@@ -60,7 +60,7 @@ fn a_high_threshold_can_be_reached() {
 }
 
 #[test]
-fn the_shortest_span_with_enough_calls_is_judged_and_no_longer_one() {
+fn shortest_span_with_enough_calls_is_judged() {
     let mut spans = NONE;
     spans[3] = Span { calls: 9, failed: 9 };
     spans[4] = Span { calls: 10, failed: 10 };
@@ -94,9 +94,9 @@ fn it_takes_two_hosts_and_three_in_ten_of_those_expected() {
     assert!(judge(&without("quorum"), None, &[witness(&bad), witness(&good)]).trips);
 }
 
-// Three of a hundred make nearly all calls, and fail: they are all who would call in so short a time.
+// Three of a hundred hosts make nearly all calls, and fail. No other host is expected to call in so short a span.
 #[test]
-fn a_few_busy_hosts_do_not_decide_for_the_many_that_seldom_call() {
+fn few_busy_hosts_are_no_quorum_among_infrequent_callers() {
     let bad = now(100, 100);
     let busy = Witness { rate: 300_000, ..witness(&bad) };
     let mut witnesses = vec![Witness { rate: 15, ..witness(&NONE) }; 97];
@@ -108,7 +108,7 @@ fn a_few_busy_hosts_do_not_decide_for_the_many_that_seldom_call() {
 
 // Five of a hundred make all their calls of a minute at once, and fail.
 #[test]
-fn who_calls_in_bursts_stands_for_itself_alone() {
+fn bursty_caller_counts_as_one_host() {
     let burst = now(20, 20);
     let mut witnesses = vec![Witness { rate: 300, ..witness(&NONE) }; 95];
     witnesses.extend([Witness { rate: 300, ..witness(&burst) }; 5]);
@@ -116,9 +116,9 @@ fn who_calls_in_bursts_stands_for_itself_alone() {
     assert_eq!((missed.trips, missed.failing_hosts, missed.hosts_needed), (false, 5, 30));
 }
 
-// A hundred call once a minute. In 16 s some 27 of them do, all in vain; the others had no call to make.
+// A hundred hosts call once a minute. In 16 s about 27 of them call, and all fail. The others have no call to make.
 #[test]
-fn those_who_called_stand_for_those_who_would_have() {
+fn infrequent_callers_represent_those_without_a_call() {
     let mut once = now(1, 1);
     once[..5].fill(Span::default());
     let crowd = |failing| -> Vec<Witness<'_>> {
@@ -132,7 +132,7 @@ fn those_who_called_stand_for_those_who_would_have() {
 
 // Healthy hosts send little: two of six fail, and the others publish only their rates.
 #[test]
-fn the_silence_of_those_who_fare_well_outweighs_two_that_do_not() {
+fn silent_healthy_hosts_outweigh_two_failing_ones() {
     let bad = now(20, 20);
     let mut witnesses = vec![Witness { rate: 78_125, age: Duration::MAX, ..witness(&NONE) }; 4];
     witnesses.extend([witness(&bad); 2]);
@@ -143,7 +143,7 @@ fn the_silence_of_those_who_fare_well_outweighs_two_that_do_not() {
 }
 
 #[test]
-fn the_silence_of_a_host_in_an_opening_and_our_own_say_nothing() {
+fn own_silence_and_silence_in_a_trip_imply_no_successes() {
     let bad = now(20, 20);
     let silent = Witness { rate: 100_000, ..witness(&NONE) };
     let busy = Witness { rate: 78_125, ..witness(&bad) };
@@ -155,7 +155,7 @@ fn the_silence_of_a_host_in_an_opening_and_our_own_say_nothing() {
 }
 
 #[test]
-fn breakers_that_stand_open_suffice_if_they_are_three_in_ten_of_all() {
+fn three_tripped_hosts_in_ten_trip_the_cluster() {
     let crowd = |tripped: usize, age| -> Vec<Witness<'_>> {
         (0..10).map(|host| Witness { tripped: host < tripped, age, ..witness(&NONE) }).collect()
     };
@@ -167,7 +167,7 @@ fn breakers_that_stand_open_suffice_if_they_are_three_in_ten_of_all() {
 }
 
 #[test]
-fn three_own_calls_in_the_judged_span_that_fail_at_under_half_the_threshold_are_good() {
+fn first_hand_good_needs_three_calls_below_half_the_threshold() {
     let bad = now(40, 40);
     let first_hand = |criteria: &Criteria, calls, failed| {
         let own = now(calls, failed);
@@ -176,7 +176,7 @@ fn three_own_calls_in_the_judged_span_that_fail_at_under_half_the_threshold_are_
     assert!(first_hand(&BAR, 3, 0) && first_hand(&BAR, 5, 1));
     assert!(!first_hand(&BAR, 2, 0) && !first_hand(&BAR, 4, 1));
     assert!(!first_hand(&without("first_hand"), 3, 0));
-    // The good past is in a longer span than the judged one.
+    // The earlier successes are only in spans longer than the judged one.
     let mut own = now(2, 2);
     own[3..].fill(Span { calls: 1_000, failed: 2 });
     let found = judged(&[Witness { myself: true, ..witness(&own) }, witness(&bad), witness(&bad)]);

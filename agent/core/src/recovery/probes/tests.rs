@@ -1,4 +1,4 @@
-//! What is pooled of probes, and when the next one may go.
+//! Tests how the probes of several hosts are combined, and when the next one is due.
 
 use super::*;
 
@@ -11,7 +11,7 @@ fn published(highest: u32, failed: u32, good: u32) -> Probes {
 }
 
 #[test]
-fn what_is_learned_twice_or_late_changes_nothing() {
+fn duplicate_or_late_probe_report_changes_nothing() {
     let mut book = ProbeBudget::default();
     book.learn(at(10), &published(5, 3, 1));
     let once = book.clone();
@@ -21,7 +21,7 @@ fn what_is_learned_twice_or_late_changes_nothing() {
 }
 
 #[test]
-fn the_first_probe_is_due_at_once_and_each_one_half_as_much_later_than_the_one_before() {
+fn pause_between_probes_grows_by_half_up_to_a_limit() {
     let mut book = ProbeBudget::default();
     assert_eq!(book.due(at(7)), at(7));
     for (sent, wait) in [(1, 50), (2, 75), (3, 112), (7, 400), (PROBES_MAX, 400)] {
@@ -32,7 +32,7 @@ fn the_first_probe_is_due_at_once_and_each_one_half_as_much_later_than_the_one_b
 }
 
 #[test]
-fn after_a_success_nothing_is_waited_for_and_after_a_failure_it_is_again() {
+fn next_probe_waits_after_a_failure_but_not_a_success() {
     let mut book = ProbeBudget::default();
     assert_eq!(book.claim(at(0), 9), 1);
     assert_eq!(book.returned(9), Some(1));
@@ -70,7 +70,7 @@ fn a_success_counts_only_above_the_last_failure_anybody_has_heard_of() {
 }
 
 #[test]
-fn numbers_no_cluster_comes_to_are_not_believed() {
+fn impossible_probe_numbers_are_ignored() {
     let mut book = ProbeBudget::default();
     book.learn(at(0), &published(PROBES_MAX + 1, 0, 0));
     book.learn(at(0), &published(0, PROBES_MAX + 1, 0));

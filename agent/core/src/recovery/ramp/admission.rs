@@ -1,8 +1,9 @@
-//! Decides a call by the ramp's level.
+//! Decides whether a ramp allows a call at its current level.
 //!
-//! Rejected callers may ask again at once, so demand counts only up to a *reference*: about the rate that the service has
-//! completed for this host. Beyond it, the level also limits the rate of calls, except in a climb. The reference grows
-//! only while calls end in time. Beside waiting calls, that rate replaces the share, and other calls may overdraw it.
+//! Rejected callers may ask again at once, so demand counts only up to a *reference*: about the rate that the service
+//! has completed for this host. If demand exceeds the reference, the level also limits the rate of calls, except during
+//! a climb. The reference grows only while calls end in time. While some calls wait for permits, the rate limit
+//! replaces the share, and calls that go before them may overdraw it.
 //!
 //! Calls that arrive together usually serve one request, which fails if any is rejected. So in an overload, the first call
 //! of such a *burst* decides for the rest, and later calls pay for them. A burst has up to eight calls, which begin
@@ -18,13 +19,13 @@ use crate::policy::Rate;
 use crate::reason::Reason;
 use crate::time::MonoTime;
 
-/// The place of a call on a host that has waiting calls.
+/// The priority of a call on a host where some calls wait for their permits.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Priority {
     pub waits: bool,
     /// Whether it gets the permit that keeps waiting calls from starving.
     pub is_owed: bool,
-    /// The calls in flight of the callers that it goes before, if there are any.
+    /// The number of calls in flight of the lower-priority classes, if any such class is active.
     pub later_in_flight: Option<u64>,
 }
 
@@ -34,12 +35,12 @@ pub(super) struct Admissions {
     credit: i64,
     bucket: TokenBucket,
     sent: Demand,
-    /// The successes, and when one last came too late.
+    /// The rate of successes, and when a success last exceeded the target delay.
     pub(super) served: Demand,
     pub(super) served_late_at: Option<MonoTime>,
     /// The calls that were answered since the last decision.
     pub(super) completed: u32,
-    /// The answer to the acquire at this time, until its grant.
+    /// The time of the latest acquire and the verdict on it, kept until the call is granted.
     verdict: Option<(MonoTime, Result<(), Reason>)>,
     burst: Option<Burst>,
     has_waiters: bool,
@@ -121,7 +122,7 @@ impl Ramp {
         self.start.steps.is_none()
     }
 
-    /// The share without the calls that the limits have recently rejected.
+    /// Returns the share, reduced by the calls that the limits have recently refused.
     pub fn allowed_share(&self) -> Rate {
         self.applied_share().times(self.refusals.share(self.looked).rest())
     }
@@ -190,7 +191,7 @@ impl Ramp {
         // Hosts round differently, so that their limits do not all step at the same level.
         let rounding = u128::from(self.start.credit % Rate::ALL.ppm());
         let most = u64::try_from((calls + rounding) / 1_000_000).unwrap_or(u64::MAX);
-        // While it climbs, a second call must not be refused just because it overlaps the first.
+        // During a climb, a second call must not be refused just because it overlaps the first.
         let spare = if self.is_climbing { 2 } else { 1 };
         (self.start.switches.outstanding && self.level < self.start.highest()).then_some(most.saturating_add(spare))
     }
@@ -222,7 +223,8 @@ impl Ramp {
         self.exceeded_reference().unwrap_or(demand)
     }
 
-    /// Only the first call of a queue asks, so waiting calls stand for any demand.
+    /// Returns the reference if demand exceeds it. Only the first call of a queue asks, so waiting calls count as
+    /// unlimited demand.
     fn exceeded_reference(&self) -> Option<u32> {
         self.start.reference.filter(|reference| self.admissions.has_waiters || self.demand > *reference)
     }
@@ -231,7 +233,8 @@ impl Ramp {
         self.admissions.has_waiters || !self.is_climbing && self.exceeded_reference().is_some()
     }
 
-    /// Callers that keep asking arrive together by chance.
+    /// Whether the calls of a burst share one verdict. They do not if callers keep asking, because their calls then
+    /// arrive together by chance.
     fn keeps_bursts(&self) -> bool {
         self.start.reference.is_some_and(|reference| self.demand / BURST_MAX <= reference)
             && self.start.switches.bursts
@@ -239,7 +242,7 @@ impl Ramp {
             && !self.is_throttled()
     }
 
-    /// The calls for which credit is saved or owed.
+    /// Returns the most calls for which credit can be saved or owed.
     fn credit_max(&self) -> u32 {
         self.admissions.burst.as_ref().filter(|_| self.keeps_bursts()).map_or(1, |burst| burst.calls.min(BURST_MAX))
     }
@@ -250,5 +253,5 @@ const CALL: i64 = 1_000_000;
 pub const BURST_MAX: u32 = 8;
 const BURST_GAP: Duration = Duration::from_millis(1);
 
-/// As long as a rejection counts.
+/// How long a delayed call counts. It is the same time as for a refused one.
 const DELAYS_FOR: Duration = Duration::from_secs(5);

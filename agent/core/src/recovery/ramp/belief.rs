@@ -1,4 +1,5 @@
-//! When a ramp runs an [`Experiment`], and what it does with the result.
+//! Tests the ramp's belief that load causes the delays or failures: decides when to run an [`Experiment`], and acts on
+//! its result.
 //!
 //! A level that stays near the target delay is cut on a schedule, until the delay halves, and then restored.
 //!
@@ -27,7 +28,7 @@ use crate::time::MonoTime;
 pub(super) struct Belief {
     experiment: Option<Experiment>,
     quota_test: Option<QuotaTest>,
-    /// The calls since the last decision, and the latest sample's worth before it.
+    /// The calls since the last decision (`stage`), and about one sample of the latest calls before it (`recent`).
     stage: Sample,
     recent: Measurement,
     /// The number of the current period of the schedule.
@@ -128,7 +129,8 @@ impl Ramp {
         }
     }
 
-    /// Returns a latency that half of the peers have accepted. Without them, this host cannot complete an experiment.
+    /// Returns a latency that half of the peers have accepted as normal. Once they have, this host cannot complete an
+    /// experiment alone.
     fn accepted_by(&self, peers: &[PeerRamp]) -> Option<LateCall> {
         let LateCall::Answer(own) = self.belief.recent.typical().filter(|_| self.start.switches.peer_latency)? else {
             return None;
@@ -155,8 +157,9 @@ impl Ramp {
         None
     }
 
-    /// The load of all hosts, because the others would absorb the cut of a single one. The lowest share counts as none
-    /// after a deep cut, or if most calls succeed there. Otherwise the quota may be even smaller.
+    /// Returns the load for a quota test. It is that of all hosts, because the others would absorb the cut of a single
+    /// one. The lowest share counts as zero load after a deep cut, or if most calls succeed at it. Otherwise the quota
+    /// may be even smaller.
     fn tested_load(&self, test: &QuotaTest) -> u64 {
         let recent = self.belief.recent.pooled;
         let is_clear = recent.load() * 2 <= test.first_load || recent.failed * 2 <= recent.calls;
@@ -210,7 +213,8 @@ impl Ramp {
         self.may_be_quota().then(|| Level::of(self.share()).halved().halved().share().max(self.least_quota()))
     }
 
-    /// A service that throttles says that its failures depend on load, at any share.
+    /// Whether the failures may come from a quota. By throttling, a service signals that its failures depend on load,
+    /// at any share.
     pub(super) fn may_be_quota(&self) -> bool {
         self.is_throttled && self.start.steps.is_none()
     }

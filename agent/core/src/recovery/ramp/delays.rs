@@ -110,8 +110,8 @@ const DELAYS: [u32; DELAY_CLASSES] = [50, 100, 200, 400, TOLERABLE, 2 * TOLERABL
 /// The tolerable delay, on the scale of thousandths.
 pub(super) const TOLERABLE: u32 = 1_000;
 
-/// A third of the calls: more than are ever fast by luck, and enough left out that a service with two sorts of calls is
-/// judged by the faster one.
+/// The percentile by which the delay is judged: about a third of the calls. That is more than are ever fast by luck,
+/// and few enough that a service with two kinds of calls is judged by the faster kind.
 const THIRD_PERCENT: u64 = 35;
 
 /// A smaller delay counts as none.
@@ -122,7 +122,8 @@ pub(super) const DELAY_TARGET: u32 = 350;
 
 const DELAY_SURE: u32 = 600;
 
-/// One or two calls may hang for reasons of their own, or never be reported: they only keep a share from growing fast.
+/// The fewest calls whose delay can cut a share. One or two calls may hang for reasons of their own, or never be
+/// reported, so they only slow the share's growth.
 const FEW: u32 = 3;
 
 pub(super) const BUCKETS: usize = 8;

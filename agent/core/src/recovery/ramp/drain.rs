@@ -22,7 +22,7 @@ impl Drain {
         Self { began: now, since: now, round: None }
     }
 
-    /// Records a call beyond the limit: a request that has begun keeps its place in the queue until it ends.
+    /// Records a call beyond the limit: a request that has begun keeps making calls until it ends.
     pub(super) fn refill(&mut self, now: MonoTime) {
         (self.since, self.round) = (now, None);
     }
@@ -42,7 +42,8 @@ impl Drain {
     }
 }
 
-/// In percent. Uneven service times explain a smaller fall.
+/// The queue is shrinking if a round's latency is below this percentage of the previous round's. Uneven service times
+/// explain a smaller fall.
 const SHRUNK_TO: u32 = 90;
 
 const LONGEST: Duration = Duration::from_secs(10);

@@ -37,7 +37,7 @@ pub(super) enum LateCall {
     Timeout,
 }
 
-/// What has not improved.
+/// The failure rate and the latency that halving the load did not improve.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Unimproved {
     pub(super) failing: Option<Rate>,
@@ -45,7 +45,7 @@ pub(super) struct Unimproved {
 }
 
 impl Experiment {
-    /// Completes the `first` sample, while the level may fall to `level`.
+    /// Starts an experiment. It first completes the sample `first`, during which the level may fall to `level`.
     pub(super) fn begin(now: MonoTime, level: Level, first: Measurement) -> Self {
         Self { began: now, level, sampled_from: Some(now), current: first, previous: None }
     }

@@ -1,6 +1,6 @@
-//! Permits that are held for a while and then returned unused: by a silent stream, or by a guard whose inner call was
-//! rejected. In flight they look like calls in a queue. While they are frequent, a ramp therefore disregards calls in
-//! flight until they are older.
+//! Tracks *late returns*: permits that are held for a while and then returned unused, by a silent stream or by a guard
+//! whose inner call was rejected. In flight they look like calls in a queue. So while they are frequent, a ramp
+//! disregards calls in flight until they are older than the longest such hold.
 
 use std::time::Duration;
 

@@ -34,7 +34,7 @@ pub(super) struct Outstanding {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct PendingCall {
     pub(super) at: MonoTime,
-    /// Until when it has no delay.
+    /// The call counts as having no delay until this time.
     due: MonoTime,
     timeout: Option<Duration>,
     /// How much later than usual it may end.
@@ -97,7 +97,7 @@ impl Outstanding {
         }
     }
 
-    /// Returns the delays so far of the calls in flight that began `since` then, if they are delayed.
+    /// Returns the current delays of the delayed calls in flight that began at or after `since`.
     pub(super) fn so_far(&self, now: MonoTime, baseline: Duration, since: MonoTime) -> Delays {
         let grace = self.late_returns.grace(now);
         let counts = |call: &&PendingCall| call.at >= since && (call.at + grace..call.hangs_at + grace).contains(&now);
@@ -108,9 +108,9 @@ impl Outstanding {
         delays.skip(spans - 1).step_by(spans).fold(Delays::default(), |seen, delay| seen + Delays::delayed_by(delay))
     }
 
-    /// Drops the calls that are given up. Excuses those that hang although a later one succeeded, such as long polls,
-    /// and one more so that there can be a later one. The others keep counting, or calls to a hanging service would pile
-    /// up.
+    /// Drops the calls that are given up, and updates which calls are *excused* from the limit. A hanging call is
+    /// excused if a later call has succeeded, as with long polls. One more is excused, so that a later call can be
+    /// made. The others keep counting, or calls to a hanging service would pile up.
     pub(super) fn look(&mut self, now: MonoTime) {
         self.calls.retain(|_, call| call.until > now);
         let longest = self.calls.values().map(|call| call.hangs_at.since(call.at) / 2).max();

@@ -19,9 +19,10 @@ impl Ramp {
         Self { overload: Some(entry), quota_test, drain, is_climbing: false, unloaded, ..Self::begin(now, start) }
     }
 
-    /// Begins after the previous ramp's queue has outgrown this `timeout`. The probes cannot be trusted then, so the drain
-    /// measures the latency. Nor can a usual latency near the timeout, if it `is_doubtful`. Any other must be kept: without
-    /// it, the cache hits of a healthy service would make all its other calls look queued.
+    /// Begins a ramp after the previous ramp's queue has outgrown this `timeout`. The probes' latency cannot be trusted
+    /// then, so the drain measures it. A usual latency near the timeout is discarded too, if it `is_doubtful`. Any
+    /// other usual latency must be kept: without it, the cache hits of a healthy service would make all its other calls
+    /// look queued.
     pub fn begin_after_overload(now: MonoTime, start: RampStart, timeout: Duration, is_doubtful: bool) -> Self {
         let start = if is_doubtful && start.usual.p90 > timeout / 2 {
             RampStart { usual: UsualLatency::default(), hits: Hits::default(), ..start }
@@ -63,9 +64,9 @@ impl Ramp {
         self.overload.is_some_and(|entry| matches!(entry.cause, Overload::Throttled { .. }))
     }
 
-    /// Keeps the target latency below that at which calls are overdue, where the baseline allows it. A request makes
-    /// several calls, so the tolerable latency is at most 0.4 s or twice the baseline. A recovering service may still be
-    /// slow, and gets five times the baseline after a queue.
+    /// Returns the longest timeout to assume for calls. It keeps the target latency below that at which calls are
+    /// overdue, where the baseline allows it. A request makes several calls, so the tolerable latency is at most 0.4 s
+    /// or twice the baseline. A recovering service may still be slow, and gets five times the baseline after a queue.
     pub(super) fn assumed_timeout(&self) -> Option<Duration> {
         let baseline = self.unloaded.time();
         let tolerating = |baselines: u32| (baseline * baselines * 5 / 2).max(Duration::from_secs(1));

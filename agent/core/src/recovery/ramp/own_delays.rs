@@ -9,10 +9,10 @@ pub(super) struct OwnDelays {
     pub(super) is_pool_delayed: bool,
     /// Whether a local call of this ramp has been late or has failed.
     pub(super) was_affected: bool,
-    /// The prompt successes since then, while the pool was delayed.
+    /// The prompt local successes since the last late or failed call that contradict the peers' reports.
     contradictions: u32,
-    /// Whether peers have held this host at the lowest share for an unaffected one. It then has too few calls for one to
-    /// coincide with their delays.
+    /// Whether peer reports have pushed this host down to the lowest share that an unaffected host gets. It then has
+    /// too few calls for one to coincide with the peers' delays.
     pub(super) was_held_back: bool,
 }
 
@@ -34,5 +34,6 @@ impl OwnDelays {
     }
 }
 
-/// Fewer prompt calls in a row may be cache hits, or may have found the queue empty.
+/// The prompt calls in a row that an affected host needs before it ignores its peers. Fewer may be cache hits, or may
+/// have found the queue empty.
 const AFTER_TROUBLE: u32 = 5;

@@ -1,4 +1,4 @@
-//! The calls that a ramp's limit on calls in flight has refused in the last five seconds.
+//! Counts the calls that a ramp's limits have refused in the last five seconds.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! The calls of all ramping hosts over several checks, because one check may have too few for a conclusion.
+//! Sums the calls of all ramping hosts over several checks, because one check may have too few for a conclusion.
 
 use super::delays::Delays;
 use crate::policy::Rate;
@@ -24,7 +24,7 @@ impl Sample {
             .scaled(CALL, CHECKS_PER_CALL)
     }
 
-    /// Adds newer calls, and keeps only as many of these as it takes to have `calls`.
+    /// Adds newer calls, and keeps only as many of the older ones as are needed for a total of `calls`.
     pub(super) fn followed_by(self, newer: Self, calls: u64) -> Self {
         newer + self.scaled(calls.saturating_sub(newer.calls).min(self.calls), self.calls.max(1))
     }
@@ -38,12 +38,12 @@ impl Sample {
         Rate::of(self.failed, self.calls).unwrap_or_default()
     }
 
-    /// For a ramp whose failures are throttled calls.
+    /// Returns the counts for a quota test, treating all failures as throttled calls.
     pub(super) fn throttled(self) -> Calls {
         Calls { all: self.calls, throttled: self.failed }
     }
 
-    /// In thousandths of the tolerable delay.
+    /// Returns the mean delay, in thousandths of the tolerable delay.
     pub(super) fn mean_delay(self) -> u64 {
         self.delay / self.calls.max(1)
     }
@@ -79,7 +79,7 @@ impl std::ops::Add for Sample {
     }
 }
 
-/// The checks that see a call after its end.
+/// The number of checks that see each completed call.
 const CHECKS_PER_CALL: u64 = 5;
 
 /// The calls of a complete sample. With fewer, chance would often hide a twofold change.

@@ -27,14 +27,14 @@ pub struct RampStart {
     pub usually_failing: Rate,
     /// The share that allows five calls a second on all hosts together.
     pub harmless: Rate,
-    /// How long a stage lasts at least on this host: [`super::DWELL`], give or take a tenth, so that hosts do not step together.
+    /// The shortest stage on this host: [`super::DWELL`], give or take a tenth, so that hosts do not step together.
     pub dwell: Duration,
     /// The initial credit, in millionths of a call. It is random, so that hosts do not send their first calls together.
     pub credit: u32,
     pub switches: RuleSwitches,
 }
 
-/// Where a ramp starts that follows no trip.
+/// The starting point of a ramp that begins in an overload, without a trip.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct OverloadEntry {
     pub cause: Overload,
@@ -148,7 +148,7 @@ pub struct PeerRamp {
 pub enum RampStep {
     /// The share changed.
     To { share: Rate, why: StepCause },
-    /// It has been full for long enough.
+    /// The share has been nearly full for long enough, and the ramp ends.
     Done,
     /// This share of the calls is throttled at any load.
     Needless { failing: Rate },
@@ -161,7 +161,7 @@ pub enum StepCause {
     /// The service tolerated the calls, or there were none for too long.
     Borne,
     Delay,
-    /// Its calls failed, or never came back.
+    /// Calls failed, or never ended.
     Failures,
 }
 

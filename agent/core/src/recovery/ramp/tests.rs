@@ -1,4 +1,4 @@
-//! Laws of the ramp, for any outcomes and peer reports; then what it does about delays, failures and silence.
+//! Tests the ramp's properties for any outcomes and peer reports, and its reactions to delays, failures and silence.
 
 use proptest::prelude::*;
 
@@ -58,7 +58,7 @@ fn heard(delay: u32, failed: u32) -> PeerRamp {
     }
 }
 
-/// Looks every tenth of a second and notes what follows, with its time.
+/// Checks the ramp every tenth of a second, and returns the resulting steps with their times.
 fn look(ramp: &mut Ramp, ms: std::ops::Range<u64>, heard: &[PeerRamp]) -> Vec<(u64, RampStep)> {
     ms.step_by(100).filter_map(|ms| Some((ms, ramp.look(at(ms), heard)?))).collect()
 }
@@ -85,10 +85,10 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
 }
 
 proptest! {
-    /// S7: a share rises by a step in a dwell at most; and S5: it lets no more calls go than its part of those asked for, and
-    /// one.
+    /// A share rises by at most one step per dwell (S7). It allows at most its part of the acquires, plus one call
+    /// (S5).
     #[test]
-    fn a_share_rises_by_one_step_in_a_dwell_and_lets_no_more_than_it_go(steps in steps()) {
+    fn share_rises_one_step_per_dwell_and_bounds_the_calls(steps in steps()) {
         let (mut ramp, mut now, mut number, mut out, mut peers) = (ramp(5), 0, 0, Vec::new(), Vec::new());
         let (mut rose, mut owed) = (at(0), 1_000_000_u64);
         for step in steps {
@@ -125,7 +125,8 @@ proptest! {
 }
 
 proptest! {
-    /// L4: silence, delays and failures, here or elsewhere, hold no share for longer than a stage may last and a dwell.
+    /// No silence, delay or failure, here or on peers, holds a share for longer than the longest stage plus a dwell
+    /// (L4).
     #[test]
     fn nothing_holds_a_stage_longer_than_it_may_last(
         seconds in prop::collection::vec((0..1_500_u32, 0..=10_u32, 0..4_u64, any::<bool>()), 30..60),
@@ -155,7 +156,7 @@ proptest! {
 }
 
 #[test]
-fn without_a_delay_it_is_full_after_eight_steps_and_done_ten_seconds_later() {
+fn undelayed_ramp_ends_ten_seconds_after_its_eighth_step() {
     let mut ramp = ramp(5);
     let moves = look(&mut ramp, 0..60_000, &[heard(0, 0)]);
     let full = moves.iter().position(|(_, then)| matches!(then, RampStep::To { share: Rate::ALL, .. }));
@@ -181,7 +182,7 @@ fn the_first_delay_takes_back_the_last_step_and_ends_the_climb() {
 }
 
 #[test]
-fn without_a_limit_it_goes_back_for_a_queue_and_not_for_a_tolerable_delay() {
+fn unlimited_ramp_steps_back_only_for_an_intolerable_delay() {
     for (after, delay, back) in [(900, 150, false), (900, 900, false), (900, 1_500, true)] {
         let mut ramp = ramp(100);
         (ramp.level, ramp.before) = (Level::UNLIMITED, Level::of(Rate::percent(80)));
@@ -192,7 +193,7 @@ fn without_a_limit_it_goes_back_for_a_queue_and_not_for_a_tolerable_delay() {
 }
 
 #[test]
-fn half_of_three_calls_end_a_climb_only_if_they_were_much_delayed() {
+fn three_calls_end_a_climb_only_with_a_long_delay() {
     for (delay, ends) in [(150, false), (350, true)] {
         let mut ramp = ramp(20);
         look(&mut ramp, 0..700, &[heard(0, 0)]);
@@ -202,9 +203,9 @@ fn half_of_three_calls_end_a_climb_only_if_they_were_much_delayed() {
     }
 }
 
-/// The probes were unlucky: it would take a queue for calls to look late.
+/// The probes were unusually slow, so with their latency as the baseline, only a long queue would look like a delay.
 #[test]
-fn what_is_usual_is_learnt_from_the_first_calls_and_from_others_but_not_believed_without_bounds() {
+fn first_calls_and_peers_lower_the_baseline_within_bounds() {
     let baseline = |ramp: &Ramp| ramp.baseline().as_millis();
     let mut ramp = Ramp::begin(at(0), RampStart { baseline: Duration::from_millis(60), ..start(Rate::percent(20)) });
     for (number, met, known) in [(1, CallEnd::Failure, 60), (2, CallEnd::Answer, 60), (3, CallEnd::Success, 45)] {
@@ -224,7 +225,7 @@ fn what_is_usual_is_learnt_from_the_first_calls_and_from_others_but_not_believed
 }
 
 #[test]
-fn a_service_that_took_as_long_before_the_trouble_is_not_held_back() {
+fn latency_as_before_the_outage_is_no_delay() {
     for (before, expected) in [(0, false), (40, true)] {
         let baseline = Duration::from_millis(4);
         let mut ramp = Ramp::begin(
@@ -264,7 +265,7 @@ fn a_long_delay_lowers_the_share_and_a_short_one_keeps_it_about() {
 }
 
 #[test]
-fn a_delay_that_grows_lowers_the_share_while_it_is_short_and_one_that_shrinks_raises_it_while_it_is_long() {
+fn growing_delay_lowers_the_share_and_shrinking_delay_raises_it() {
     for (before, delay, rises) in [(150, 150, true), (0, 250, false), (900, 900, false), (1_500, 900, true)] {
         let mut ramp = ramp(40);
         ramp.is_climbing = false;
@@ -275,7 +276,7 @@ fn a_delay_that_grows_lowers_the_share_while_it_is_short_and_one_that_shrinks_ra
     }
 }
 
-/// Calls that go and fail at once.
+/// Grants calls that fail at once.
 fn fail(ramp: &mut Ramp, ms: u64, numbers: std::ops::Range<u64>) {
     for number in numbers {
         ramp.granted(at(ms), number, LIMITS);
@@ -283,7 +284,7 @@ fn fail(ramp: &mut Ramp, ms: u64, numbers: std::ops::Range<u64>) {
     }
 }
 
-/// It was away for a moment only, and has lost half of its capacity.
+/// The service was down only briefly, and has lost half of its capacity.
 #[test]
 fn a_first_share_that_is_too_much_is_halved() {
     for (first, then) in [(80, 340_000), (23, 195_500)] {
@@ -294,7 +295,7 @@ fn a_first_share_that_is_too_much_is_halved() {
 }
 
 #[test]
-fn failures_beyond_those_of_every_day_take_a_fifth_of_the_share_of_whoever_meets_some() {
+fn excess_failures_cut_an_affected_hosts_share_by_a_fifth() {
     for (own, others, change) in [(0, 0, 1), (1, 0, 1), (0, 9, 0), (1, 9, -1)] {
         let mut ramp = ramp(20);
         assert_eq!(look(&mut ramp, 0..700, &[heard(0, 0); 4]).len(), 2, "what fails from now on was well before");
@@ -307,7 +308,7 @@ fn failures_beyond_those_of_every_day_take_a_fifth_of_the_share_of_whoever_meets
 }
 
 #[test]
-fn failures_lower_the_share_until_they_stop_or_prove_not_to_depend_on_it() {
+fn only_load_dependent_failures_keep_the_share_low() {
     // Of 400 calls a second, either all but 160 fail, or three in five.
     for (depends_on_load, expected) in [(true, 400_000..600_000), (false, 1_000_000..1_000_001)] {
         let (mut ramp, mut number, mut shares) = (ramp(100), 0, Vec::new());
@@ -338,7 +339,7 @@ fn old_failures_do_not_hold_a_ramp_without_calls() {
 }
 
 #[test]
-fn calls_that_never_come_back_are_late_while_they_are_under_way_unless_others_are_well() {
+fn hanging_calls_end_the_climb_unless_peers_are_healthy() {
     for (peers, goes_back) in [(vec![], true), (vec![heard(0, 0)], false)] {
         let mut ramp = ramp(50);
         (1..=3).for_each(|number| ramp.granted(at(0), number, LIMITS));
@@ -348,7 +349,7 @@ fn calls_that_never_come_back_are_late_while_they_are_under_way_unless_others_ar
 }
 
 #[test]
-fn at_full_share_whoever_only_wants_to_know_is_told_that_calls_go() {
+fn check_without_acquire_passes_only_at_full_share() {
     let (mut all, part) = (ramp(100), ramp(50));
     assert_eq!((all.admits(1_000), part.admits(1_000)), (Ok(()), Err(Reason::Ramping { share: part.share() })));
     all.granted(at(0), 1, LIMITS);
@@ -356,7 +357,7 @@ fn at_full_share_whoever_only_wants_to_know_is_told_that_calls_go() {
 }
 
 #[test]
-fn where_nobody_calls_the_share_grows_and_calls_that_are_under_way_are_waited_for() {
+fn share_grows_when_idle_but_waits_for_calls_in_flight() {
     let mut silent = ramp(10);
     let moves = look(&mut silent, 0..2_000, &[]);
     assert!(matches!(moves[5], (1_800, RampStep::To { share: Rate::ALL, .. })), "{moves:?}");
@@ -383,7 +384,7 @@ fn given_steps_are_taken_one_after_the_other_and_back() {
 }
 
 #[test]
-fn the_first_share_is_smaller_the_longer_a_service_was_away_and_lets_five_calls_a_second_go() {
+fn first_share_falls_with_outage_length_and_demand() {
     let (second, long) = (Duration::from_secs(1), Duration::from_secs(3_600));
     let after = |away| RampStart::first_share(away, 1_000_000, None);
     assert_eq!(
@@ -396,7 +397,7 @@ fn the_first_share_is_smaller_the_longer_a_service_was_away_and_lets_five_calls_
 }
 
 #[test]
-fn as_many_calls_are_under_way_as_the_share_keeps_busy_and_two() {
+fn in_flight_limit_follows_the_share_plus_two_spare_calls() {
     let mut ramp = ramp(50);
     let mut granted = 0;
     for _ in 0..100 {

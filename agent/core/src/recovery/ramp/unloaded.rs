@@ -1,9 +1,10 @@
-//! What a service does when load is not the cause. The ramp steers by the difference from this.
+//! Estimates a service's latency and failure rate without load. The ramp steers by the difference from these.
 //!
-//! **Latency.** It starts from the service's baseline and the probes. All probes may have been slow, and a high estimate
-//! hides a queue, so the ramp's first calls refine it, here and on all other hosts. But hosts differ: one is farther
-//! away, another sends heavier requests, a third lies. So it is never below the fastest local call or the baseline,
-//! whatever peers report. Only an [experiment](super::experiment) raises it, so an overload never becomes the norm.
+//! **Latency.** The estimate starts from the service's baseline and the probes. All probes may have been slow, and a
+//! high estimate hides a queue, so the ramp's first calls refine it, here and on all other hosts. But hosts differ: one
+//! is farther away, another sends heavier requests, a third lies. So the estimate is never below the fastest local call
+//! or the baseline, whatever peers report. Only an [experiment](super::experiment) raises it, so an overload never
+//! becomes the norm.
 //!
 //! **Failures.** The rate starts at what Closed tolerated before the trip.
 
@@ -23,7 +24,7 @@ pub(super) struct Unloaded {
     least: Duration,
     /// The latency of the fastest local call.
     fastest: Duration,
-    /// That of the latest one.
+    /// The latency of the latest successful local call.
     pub(super) newest: Duration,
     /// The number of successful local calls.
     pub(super) calls: u32,
@@ -36,7 +37,8 @@ pub(super) struct Unloaded {
 }
 
 impl Unloaded {
-    /// Probes have the service to themselves, and a service that always handles many calls at once takes longer for each.
+    /// Returns the initial estimates. The probes' latency is raised to the baseline, because probes have the service to
+    /// themselves, and a service that always handles many calls at once takes longer for each.
     ///
     /// If other pools may have loaded the service first, no call since the outage shows its latency without a queue.
     pub(super) fn of(start: &RampStart) -> Self {
@@ -72,8 +74,8 @@ impl Unloaded {
         (self.calls > 0).then_some(self.fastest)
     }
 
-    /// Whether more calls fail than this rate, a margin and chance explain. Once they do, it takes a rate close to this
-    /// one to end that, or the share would hover.
+    /// Whether more calls fail than the unloaded rate, a margin and chance explain. Once they do, the failure rate must
+    /// come close to the unloaded one before this is false again, or the share would hover.
     pub(super) fn is_exceeded_by(self, recent: Sample, was_exceeded: bool) -> bool {
         let (rate, calls) = (self.failing.max(self.usually_failing), recent.calls / CALL);
         if was_exceeded {
@@ -111,7 +113,7 @@ impl Unloaded {
     }
 }
 
-/// The ramp judges the faster calls. But the limit must leave room for those of a long tail.
+/// Returns the latency to steer by. The ramp judges the faster calls, but the limit must leave room for a long tail.
 fn typical(usual: UsualLatency) -> Duration {
     usual.p35.max(usual.p90 / 2)
 }

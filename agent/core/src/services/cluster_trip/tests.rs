@@ -1,4 +1,4 @@
-//! How a stay is reported.
+//! Tests how a host's participation in a cluster trip is reported.
 
 use std::sync::Arc;
 
@@ -23,7 +23,7 @@ fn at(ms: u64) -> MonoTime {
 }
 
 #[test]
-fn it_tells_the_phase_of_the_breaker_and_closed_its_own_for_ten_seconds() {
+fn participation_reports_the_phase_until_ten_seconds_after_closing() {
     let mut cluster_trip = entered();
     let mut breaker = Breaker::new(Arc::default(), at(0));
     breaker.join(at(9_000), cluster_trip.entering.reason(), Duration::ZERO, Duration::from_secs(1));

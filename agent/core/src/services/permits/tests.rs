@@ -1,4 +1,4 @@
-//! The table of permits against a plain list.
+//! Tests the table of permits against a plain list.
 
 use std::time::Duration;
 
@@ -134,7 +134,7 @@ proptest! {
     }
 }
 
-// Clients that never report: the hand takes their permits back while new ones go out.
+// If clients never report, the sweep reclaims their permits while new ones are issued.
 #[test]
 fn permits_that_are_never_reported_do_not_pile_up() {
     let mut permits = Permits::default();

@@ -1,4 +1,4 @@
-//! Which part of a peer's report is still evidence after an opening was closed here.
+//! Tests which part of a peer's report is still evidence after this host has closed a cluster trip.
 
 use super::*;
 use crate::breaker::state::StateKind;
@@ -7,7 +7,7 @@ use crate::digest::{FailureDigest, Flags, Phase};
 use crate::name::ServiceName;
 use crate::recovery::probes::Probes;
 
-/// One more failed call in each longer span.
+/// Returns a report with one more failed call in each longer span.
 fn told(participation: Option<(u64, Phase)>) -> PeerReport {
     let mut spans = Spans::default();
     for (index, span) in (1..).zip(&mut spans) {
@@ -34,13 +34,13 @@ fn seen(peer_report: &PeerReport, age: Duration, cutoff: Cutoff) -> ([u32; SPANS
 const ALL: [u32; SPANS] = [1, 2, 3, 4, 5, 6, 7];
 const NOTHING: [u32; SPANS] = [0; SPANS];
 
-/// We closed opening 3 that long ago.
+/// Returns the cutoff of a host that closed cluster trip 3 this long ago.
 fn closed(millis: u64) -> Cutoff {
     Cutoff { left_number: 3, closed_ago: Duration::from_millis(millis) }
 }
 
 #[test]
-fn of_one_not_known_to_have_been_there_only_calls_since_the_close_count() {
+fn peer_outside_the_trip_counts_only_calls_since_the_close() {
     let none = told(None);
     assert_eq!(seen(&none, Duration::ZERO, Cutoff::NONE), (ALL, true));
     assert_eq!(seen(&none, Duration::ZERO, closed(1_024)).0, [1, 2, 3, 4, 4, 4, 4]);
@@ -63,7 +63,7 @@ fn successes_come_from_the_rate_or_from_a_span_within_the_period() {
 }
 
 #[test]
-fn one_in_what_we_closed_counts_nowhere_and_one_who_closed_it_or_is_in_a_later_one_does() {
+fn peer_is_ignored_only_while_in_the_closed_trip() {
     assert_eq!(seen(&told(Some((3, Phase::HalfOpen))), Duration::ZERO, closed(60_000)), (NOTHING, false));
     for participation in [(3, Phase::Closed), (4, Phase::Open)] {
         assert_eq!(seen(&told(Some(participation)), Duration::ZERO, closed(0)).0, ALL, "{participation:?}");
@@ -71,7 +71,7 @@ fn one_in_what_we_closed_counts_nowhere_and_one_who_closed_it_or_is_in_a_later_o
 }
 
 #[test]
-fn a_breaker_that_opened_before_the_close_does_not_stand_any_more() {
+fn peer_trip_from_before_the_close_is_ignored() {
     let mut none = told(None);
     none.digest.age = Duration::from_millis(400);
     assert!(seen(&none, Duration::from_millis(100), closed(500)).1);

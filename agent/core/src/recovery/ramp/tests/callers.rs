@@ -1,4 +1,5 @@
-//! Callers that differ: in how far they are from the service, in how long they wait, in whether they say how it went.
+//! Tests callers that differ in their distance from the service, in their timeouts, and in whether they report
+//! outcomes.
 
 use super::*;
 
@@ -38,14 +39,14 @@ fn near(baseline: u64) -> (Ramp, Vec<PeerRamp>) {
 }
 
 #[test]
-fn who_is_far_from_the_service_gets_all_calls_too() {
+fn distant_host_reaches_the_full_share() {
     let (mut ramp, heard) = near(1);
     call(&mut ramp, 30, LIMITS, |ms| 80 + ms % 7, &heard);
     assert_eq!(ramp.share(), Rate::ALL);
 }
 
 #[test]
-fn calls_that_take_most_of_their_callers_patience_on_good_days_are_not_late() {
+fn usual_latency_near_the_timeout_is_no_delay() {
     for (baseline, patience, spread) in [(900, 1_000, 100), (300, 500, 200)] {
         let (mut ramp, heard) = near(baseline);
         let took = |ms: u64| baseline * 4 / 5 + ms / 100 * 37 % spread;
@@ -55,7 +56,7 @@ fn calls_that_take_most_of_their_callers_patience_on_good_days_are_not_late() {
 }
 
 #[test]
-fn what_is_delayed_at_any_share_has_failed_and_is_probed_again() {
+fn ramp_fails_if_calls_are_delayed_at_any_share() {
     let mut ramp = ramp(10);
     let untested = look(&mut ramp.clone(), 0..60_000, &[heard(1_500, 0)]);
     assert!(untested.iter().all(|(_, then)| *then != RampStep::Failed), "peers alone: {untested:?}");
@@ -75,7 +76,7 @@ fn failures_do_not_keep_a_share_up_that_is_too_large() {
 }
 
 #[test]
-fn who_gives_up_says_something_only_if_that_was_late() {
+fn cancelled_call_counts_only_if_it_was_late() {
     let unlimited = CallLimits { timeout: None, ..LIMITS };
     for (ms, calls) in [(100, 0), (450, 1)] {
         let mut ramp = ramp(10);
@@ -86,7 +87,7 @@ fn who_gives_up_says_something_only_if_that_was_late() {
 }
 
 #[test]
-fn one_or_two_calls_nobody_reports_take_little_from_others_and_hold_their_place_for_ten_seconds() {
+fn unreported_call_barely_cuts_the_share_and_expires_in_ten_seconds() {
     let mut ramp = ramp(100);
     ramp.granted(at(0), 1, LIMITS);
     look(&mut ramp, 0..2_000, &[]);
@@ -97,7 +98,7 @@ fn one_or_two_calls_nobody_reports_take_little_from_others_and_hold_their_place_
 }
 
 #[test]
-fn who_waits_for_little_does_not_hold_up_those_who_wait_for_more() {
+fn short_timeout_does_not_lower_the_limit_for_others() {
     let mut ramp = ramp(50);
     (1..=2).for_each(|number| ramp.granted(at(0), number, patient_for(5_000)));
     ramp.granted(at(0), 10, patient_for(50));
@@ -120,7 +121,7 @@ fn hanging_calls_count_towards_the_limit_until_a_later_call_succeeds() {
 }
 
 #[test]
-fn a_peer_that_tells_of_more_calls_than_there_are_counts_as_one_that_is_busy() {
+fn excessive_peer_counts_are_scaled_down() {
     let lie = Delays { delayed: [0, 0, 0, 0, 0, u32::MAX], failed: u32::MAX };
     assert_eq!(lie.at_most(500), Delays { delayed: [0, 0, 0, 0, 0, 500], failed: 500 });
     let few = Delays::delayed_by(300) + Delays { failed: 1, ..Delays::default() };
