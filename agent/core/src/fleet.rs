@@ -1,10 +1,12 @@
 //! Links several clusters into a fleet. Each cluster is called a *pool* here, and usually covers one region. A pool
 //! judges alone, and its *gateways* exchange summaries with those of the other pools.
 //!
-//! `summary` condenses a pool's failure digests into a [`RegionReport`]. [`Fleet`] is a gateway's table of these reports.
-//! From it the gateway derives the [`Outages`] of global services, which every host keeps in `cluster/other_regions.rs`.
+//! `summary` condenses a pool's failure digests into a [`RegionReport`]. [`Fleet`] is a gateway's table of these
+//! reports. From it the gateway derives the [`Outages`] of global services, which every host keeps in
+//! `cluster/other_regions.rs`.
 //!
-//! **Invariant:** another pool's report never opens a breaker. It only lowers the threshold for this pool's own failures.
+//! **Invariant:** another pool's report never opens a breaker. It only lowers the threshold for this pool's own
+//! failures.
 
 mod lifted;
 mod names;

@@ -197,7 +197,8 @@ impl<'a> EligibleCallers<'a> {
             if corroborated.trips && !corroborated.first_hand_good && self.are_first_failures(&corroborated) {
                 return self.follow_other_regions(corroborated);
             }
-            // Peers stop calling after a few failures, so the usual span would reach back to successes before the outage.
+            // Peers stop calling after a few failures, so the usual span would reach back to successes before the
+            // outage.
             judged = Judgement { trips: false, ..corroborated };
         }
         if judged.first_hand_good {
@@ -216,7 +217,8 @@ impl<'a> EligibleCallers<'a> {
         }
     }
 
-    /// Whether hardly any call failed before the judged ones. Background errors would meet the lowered criteria by chance.
+    /// Whether hardly any call failed before the judged ones. Background errors would meet the lowered criteria by
+    /// chance.
     fn are_first_failures(&self, judged: &Judgement) -> bool {
         let minute = self.judged_by(&Criteria { shortest_span: SPANS - 1, ..self.criteria });
         minute.failed.saturating_sub(judged.failed) <= minute.calls / BACKGROUND_ONE_IN

@@ -52,7 +52,8 @@ impl Cluster {
         Some(if service.evidence.row > 1 { Urgency::Failing } else { Urgency::Lone })
     }
 
-    /// Whether the end of this host's failures is urgent, because it may earn a probe for a peer that has tripped alone.
+    /// Whether the end of this host's failures is urgent, because it may earn a probe for a peer that has tripped
+    /// alone.
     pub fn has_news_of_success(&self, now: MonoTime, service: &mut Service) -> bool {
         let is_due = service.evidence.polled.is_none_or(|at| now.since(at) >= SUCCESS_EVERY);
         if service.evidence.row > 0 || service.state() != StateKind::Closed || !is_due {

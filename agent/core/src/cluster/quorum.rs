@@ -107,7 +107,8 @@ impl Scope {
 }
 
 impl Criteria {
-    /// The criteria for a global service that has tripped in another pool: four failures in six calls, without a margin.
+    /// The criteria for a global service that has tripped in another pool: four failures in six calls, without a
+    /// margin.
     pub fn corroborated(self) -> Self {
         let (threshold, switches) =
             (self.threshold.max(Rate::percent(60)), RuleSwitches { margin: false, ..self.switches });

@@ -121,7 +121,8 @@ impl Cluster {
         }
     }
 
-    /// Whether a peer's call has succeeded within this period. The rate of a peer that reports failures may be outdated.
+    /// Whether a peer's call has succeeded within this period. The rate of a peer that reports failures may be
+    /// outdated.
     pub(crate) fn has_peer_succeeded(&self, now: MonoTime, service: &Service, period: Duration) -> bool {
         let has_succeeded = |peer: CallingPeer<'_>| match peer.latest {
             Some(_) => CallingPeer { rate: 0, ..peer }.succeeded_within(period) > 0,

@@ -2,9 +2,9 @@
 //!
 //! A killed host and a partitioned one look the same, and gossip forgets both after ten minutes. But autoscaling starts
 //! a host for each one that it kills. So each arrival is paired with the departure nearest in time, and a host that
-//! vanished and has no such replacement is missing until it returns, or for a day. Clean stops take part in the pairing,
-//! so that a rolling replacement does not hide a partition. A cluster that grows during a partition does hide it,
-//! because the new hosts pass for replacements. The sides still rejoin when it ends.
+//! vanished and has no such replacement is missing until it returns, or for a day. Clean stops take part in the
+//! pairing, so that a rolling replacement does not hide a partition. A cluster that grows during a partition does hide
+//! it, because the new hosts pass for replacements. The sides still rejoin when it ends.
 //!
 //! An agent knows only the departures that it saw. So each agent publishes whether any hosts are missing, for the
 //! agents that started later. A new agent also cannot tell which of the hosts that it finds are replacements, itself

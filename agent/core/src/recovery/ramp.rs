@@ -423,7 +423,8 @@ impl Ramp {
         }
     }
 
-    /// The share of the calls to leave out as cache hits. While the others time out at any load, only they can show a queue.
+    /// The share of the calls to leave out as cache hits. While the others time out at any load, only they can show a
+    /// queue.
     fn hit_share(&self) -> Rate {
         if self.unloaded.times_out { Rate::default() } else { self.start.hits.share }
     }

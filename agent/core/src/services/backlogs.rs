@@ -53,7 +53,8 @@ impl Backlogs {
         self.each.iter_mut().map(|(_, backlog)| backlog)
     }
 
-    /// The service's usual latency. With several users it is that of the slowest, because they share ramps and incidents.
+    /// The service's usual latency. With several users it is that of the slowest, because they share ramps and
+    /// incidents.
     pub fn usual_latency(&self) -> Option<UsualLatency> {
         self.baseline().map_or_else(|| UsualLatency::of(&self.saved), Baseline::usual)
     }
@@ -177,7 +178,8 @@ impl Service {
         self.backlogs.all().find_map(Backlog::limit).filter(|_| self.may_limit()).map(|(reason, _)| reason.clone())
     }
 
-    /// Classifies a call. A tolerated error that may mean an overload counts as throttled, so that less traffic is tried.
+    /// Classifies a call. A tolerated error that may mean an overload counts as throttled, so that less traffic is
+    /// tried.
     #[inline]
     pub fn outcome_for_backlog(&self, now: MonoTime, call: &Call) -> Outcome {
         let is_shed = || call.cause().is_some_and(Cause::may_be_overload) && self.breaker.works_in_part(now);

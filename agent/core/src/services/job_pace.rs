@@ -1,5 +1,5 @@
-//! Delays the calls of jobs where the breaker still allows them. A delay loses no call, so it needs less evidence than a
-//! rejection.
+//! Delays the calls of jobs where the breaker still allows them. A delay loses no call, so it needs less evidence than
+//! a rejection.
 //!
 //! - After ten failures in a row, jobs send only a trickle until a call is answered.
 //! - After a stop of half a second, for any cause, their rate climbs as in a ramp.

@@ -427,7 +427,8 @@ impl Service {
 /// the next acquire.
 pub(super) const DEMAND_SECONDS: u64 = 10;
 
-/// Returns the lower failure rate of two periods: from 65 to 16 s ago, and from then to 4 s ago. Either may contain trouble.
+/// Returns the lower failure rate of two periods: from 65 to 16 s ago, and from then to 4 s ago. Either may contain
+/// trouble.
 fn usual_failure_rate(spans: &Spans) -> Option<Rate> {
     let rate = |pair: &[Span]| {
         let (calls, failed) =

@@ -79,8 +79,8 @@ fn a_new_agent_learns_of_lasting_absences_from_its_peers() {
     }
 }
 
-/// Runs agents from their start until they are killed, in seconds. Values arrive after a second, and a kill is noticed after
-/// four. Returns how many hosts each survivor misses in the end.
+/// Runs agents from their start until they are killed, in seconds. Values arrive after a second, and a kill is noticed
+/// after four. Returns how many hosts each survivor misses in the end.
 fn missed_by_survivors(lives: &[Range<u64>]) -> Vec<usize> {
     let mut agents = vec![(MissingHosts::default(), Vec::new(), AgentInfo::default()); lives.len()];
     let uptime = |life: &Range<u64>, second: u64| MonoTime::from_millis((second - life.start) * 1_000);

@@ -5,9 +5,9 @@
 //! a climb. The reference grows only while calls end in time. While some calls wait for permits, the rate limit
 //! replaces the share, and calls that go before them may overdraw it.
 //!
-//! Calls that arrive together usually serve one request, which fails if any is rejected. So in an overload, the first call
-//! of such a *burst* decides for the rest, and later calls pay for them. A burst has up to eight calls, which begin
-//! within a millisecond of each other.
+//! Calls that arrive together usually serve one request, which fails if any is rejected. So in an overload, the first
+//! call of such a *burst* decides for the rest, and later calls pay for them. A burst has up to eight calls, which
+//! begin within a millisecond of each other.
 
 use std::time::Duration;
 
@@ -156,7 +156,8 @@ impl Ramp {
         self.admissions.sent.asked(now, 1);
     }
 
-    /// Raises the reference by the calls of a stage. Returns the next level, which keeps the limits while they are needed.
+    /// Raises the reference by the calls of a stage. Returns the next level, which keeps the limits while they are
+    /// needed.
     pub(super) fn follow_completed(&mut self, now: MonoTime, next: Level) -> Level {
         let calls = u64::from(std::mem::take(&mut self.admissions.completed));
         let completed = calls * 1_000_000 / (now.since(self.decided).as_millis() as u64).max(1);
@@ -173,9 +174,9 @@ impl Ramp {
     }
 
     /// Returns the limit on calls in flight, if there is one. By Little's law, it is the number in flight if the
-    /// level's part of the cache misses took half the target latency. So it binds before the share does.
-    /// The time is at least twice the unloaded latency, but in a confirmed overload at most the target. With fixed steps
-    /// it is the tolerable latency.
+    /// level's part of the cache misses took half the target latency. So it binds before the share does. The time is at
+    /// least twice the unloaded latency, but in a confirmed overload at most the target. With fixed steps it is the
+    /// tolerable latency.
     ///
     /// For example, probes of 20 ms and a timeout of 500 ms give unloaded, target and tolerable latencies of 26, 87
     /// and 200 ms. A climbing host with 200 calls a second at a level of 50 % then allows 0.5 x 200 x 0.052 + 2 calls,

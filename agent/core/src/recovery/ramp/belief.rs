@@ -145,7 +145,8 @@ impl Ramp {
         let recent = self.belief.recent.pooled;
         // A service that throttles every call shows nothing.
         let is_needed = fails && self.start.switches.quota_test && recent.failure_rate() < Rate::ALL;
-        // A load that is measured from so few calls may be twice the real one. A clearly higher one is a better reference.
+        // A load that is measured from so few calls may be twice the real one. A clearly higher one is a better
+        // reference.
         let new = QuotaTest::from_load(now, recent.load() / 2, recent.throttled());
         let begun = self.belief.quota_test.take().filter(|test| new.first_load < test.first_load * 2);
         let mut test = is_needed.then_some(begun.unwrap_or(new))?;

@@ -1,7 +1,7 @@
 //! Empties a queue that is older than the ramp, so that it does not become the baseline.
 //!
-//! Few calls are in flight meanwhile. They wait behind the queue, so their delay says nothing about the level. The drain
-//! continues in rounds of one latency, for as long as the queue shrinks.
+//! Few calls are in flight meanwhile. They wait behind the queue, so their delay says nothing about the level. The
+//! drain continues in rounds of one latency, for as long as the queue shrinks.
 
 use std::time::Duration;
 

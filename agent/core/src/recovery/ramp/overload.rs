@@ -83,7 +83,8 @@ impl Ramp {
             .max(self.overload.map_or(Duration::ZERO, |_| self.unloaded.newest.min(self.unloaded.time()) * 2))
     }
 
-    /// Ends a call that waited behind the old queue. Returns whether its outcome counts: the queue explains a late failure.
+    /// Ends a call that waited behind the old queue. Returns whether its outcome counts: the queue explains a late
+    /// failure.
     pub(super) fn end_queued(&mut self, now: MonoTime, took: Duration, met: CallEnd) -> bool {
         let Some(entry) = self.overload else { return true };
         if met == CallEnd::Success && took >= self.start.hits.faster_than {

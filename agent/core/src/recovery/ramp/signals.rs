@@ -86,8 +86,8 @@ impl RampStart {
         Rate::of(HARMLESS, demand).unwrap_or(Rate::ALL)
     }
 
-    /// Whether an outage of length `away` was too short to lower the first share, at a total `demand` that can overload a
-    /// service.
+    /// Whether an outage of length `away` was too short to lower the first share, at a total `demand` that can overload
+    /// a service.
     pub fn may_be_overload(away: Duration, demand: u64) -> bool {
         away <= WARM_FOR && demand > HARMLESS
     }

@@ -31,8 +31,8 @@ pub(super) struct Unloaded {
     /// The failure rate before the trip, and the one that sending less has not improved.
     pub(super) usually_failing: Rate,
     pub(super) failing: Rate,
-    /// Whether a part of the calls times out at any load. The breaker alone then judges failures, because a service turns
-    /// timeouts into quick errors while it limits its own dependency.
+    /// Whether a part of the calls times out at any load. The breaker alone then judges failures, because a service
+    /// turns timeouts into quick errors while it limits its own dependency.
     pub(super) times_out: bool,
 }
 
