@@ -87,7 +87,7 @@ mod tests {
     use crate::policy::Quantile;
 
     #[test]
-    fn a_limit_is_exceeded_by_one_call_in_a_hundred_but_not_by_one_of_a_few() {
+    fn p99_limit_needs_twenty_calls_and_over_one_percent_slow() {
         let limit = LatencyLimit { quantile: Quantile::P99, at_most: Duration::from_secs(1) };
         let exceeded = |fast: u32, slow: u32| {
             let mut calls = Durations::default();

@@ -107,7 +107,7 @@ pub trait Breakers {
 
     /// Records demand for a service, and the calls that the proxy has rejected. Returns `false` if the service is not
     /// admitted.
-    fn record_demand(&mut self, now: MonoTime, proxy: ProxyId, service: &str, refused: u32) -> bool;
+    fn record_demand(&mut self, now: MonoTime, proxy: ProxyId, service: &str, rejected: u32) -> bool;
 
     /// Records calls that a proxy has sent to an instance whatever its state.
     fn record_instance_calls(&mut self, now: MonoTime, proxy: ProxyId, instance: &str, calls: u32);

@@ -35,8 +35,8 @@ pub struct ShareReport {
     pub claim: Rate,
     /// The part that it needs, by [`WaitClass`]. A class without recent calls has none.
     pub demand: [Option<Rate>; 3],
-    /// The cost of its calls since the previous report, less refunds: of those without a wait, and of those with one. It is
-    /// in nanoseconds of its own limit, so that a host with a higher limit does not take the turns of the others.
+    /// The cost of its calls since the previous report, less refunds: of those without a wait, and of those with one.
+    /// It is in nanoseconds of its own limit, so that a host with a higher limit does not take the turns of the others.
     pub spent: [i64; 2],
     /// The tokens that it has left unused since the previous report, for each host with a backlog.
     pub spare: Duration,
@@ -78,7 +78,8 @@ pub struct Usage {
 pub enum CallEvent {
     /// The limit has refused a call.
     Refused,
-    /// A call was allowed. If the limit was not enforced on it, it is not charged, or shadow mode would soon refuse all.
+    /// A call was allowed. If the limit was not enforced on it, it is not charged, or shadow mode would soon refuse
+    /// all.
     Allowed,
     /// These calls were made without a permit.
     Reported(u32),

@@ -91,7 +91,8 @@ impl Drills {
         Ok(())
     }
 
-    /// Handles the drill's deadlines. Aborts it if the service has a real problem, or if `node` no longer allows drills.
+    /// Handles the drill's deadlines. Aborts it if the service has a real problem, or if `node` no longer allows
+    /// drills.
     pub fn advance(&mut self, context: &mut Context<'_>, real: &Services, node: &str, allows_drills: bool) {
         let Some(drill) = self.current_mut().filter(|drill| drill.is_on()) else { return };
         drill.advance(context);

@@ -1,8 +1,8 @@
 //! Decides whether a bad call is the fault of its instance, or of the process that made it.
 //!
 //! A process can fail on every instance, as one over its quota does. Each failure retires its connection, so it visits
-//! the instances that no other process uses, and those seem to fail all their calls. A bad call is therefore *blamed* on its
-//! instance only once the same process gets an answer, and has failed on no other instance in between.
+//! the instances that no other process uses, and those seem to fail all their calls. A bad call is therefore *blamed*
+//! on its instance only once the same process gets an answer, and has failed on no other instance in between.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -73,7 +73,8 @@ impl Processes {
         pending.into_iter().filter(|(name, of)| may_blame && is_worse(name, of)).map(|(name, _)| name).collect()
     }
 
-    /// Returns the instances that are blamed because their process has made no further call. It may hang, or have exited.
+    /// Returns the instances that are blamed because their process has made no further call. It may hang, or have
+    /// exited.
     pub(super) fn review(&mut self, now: MonoTime) -> Vec<Instance> {
         self.by_id.retain(|_, of| now.since(of.called_at) < FORGOTTEN_AFTER);
         let credible: Vec<_> = self.credible().map(|(id, _)| id).collect();

@@ -47,8 +47,9 @@ impl Delay {
     }
 }
 
-/// Whether an instance's mean latencies, one a second and the newest first, show a queue. `backlog` is how long it needs for
-/// the calls that wait now. After a slowdown, the mean rises twice at most, and the backlog is about as long as the mean.
+/// Whether an instance's mean latencies, one a second and the newest first, show a queue. `backlog` is how long it
+/// needs for the calls that wait now. After a slowdown, the mean rises twice at most, and the backlog is about as long
+/// as the mean.
 pub(super) fn do_means_show_queue(means: impl Iterator<Item = Duration> + Clone, backlog: Duration) -> bool {
     let has_risen = |(later, earlier): &(Duration, Duration)| {
         *later > earlier.mul_f64(GROWTH).max(*earlier + Duration::from_secs_f64(STEEP_SLOPE))

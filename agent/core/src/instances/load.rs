@@ -1,4 +1,5 @@
-//! The latency of a service's healthy instances: when a call is slow, and whether they can carry the calls of the others.
+//! The latency of a service's healthy instances: when a call is slow, and whether they can carry the calls of the
+//! others.
 //!
 //! If they cannot, avoiding an unhealthy instance would make every call time out in their queues. A
 //! proportional-integral controller finds the least *relief* that keeps their latency near its usual value. It first

@@ -1,8 +1,8 @@
 //! The size of each instance's fault, and whether a fault explains a low weight. No weight depends on it.
 //!
 //! A weight must react within a few calls, so a heavy tail of latencies often reduces one by chance. Failures and
-//! silence make an instance an outlier at once, but slow answers only if they are too many for chance, or keep its weight
-//! low. Either needs a bad call that some host has blamed on the instance (`blame`). `health` keeps the result.
+//! silence make an instance an outlier at once, but slow answers only if they are too many for chance, or keep its
+//! weight low. Either needs a bad call that some host has blamed on the instance (`blame`). `health` keeps the result.
 //!
 //! Instances may differ by design, in their machine or their distance. So an instance that has always been a few times
 //! slower than its siblings is no outlier for that, although it gets fewer calls.
@@ -71,7 +71,8 @@ impl Outliers {
         }
     }
 
-    /// The calls since an instance's fault began, of the hosts that have decided its weight. Peers of 0.2.2 report none.
+    /// The calls since an instance's fault began, of the hosts that have decided its weight. Peers of 0.2.2 report
+    /// none.
     pub fn fault(&self, now: MonoTime, instance: &str, weight: &Weight) -> Option<Counts> {
         if let Some(run) = self.health.naming_run(instance).filter(|run| run.is_confirmed && run.calls().bad() > 0.0) {
             return Some(run.calls());
@@ -164,13 +165,12 @@ impl Outliers {
     /// does, never gets the prompt answer from a sibling that would blame it. So a lasting run of slow answers counts
     /// too.
     fn is_blamed(&self, now: MonoTime, instance: &str, suspected_for: Duration) -> bool {
-        let participations =
-            self.health.run(instance).is_some_and(|run| run.is_slow && now.since(run.latest) < STAYS_FOR / 2);
+        let stays = self.health.run(instance).is_some_and(|run| run.is_slow && now.since(run.latest) < STAYS_FOR / 2);
         let by_peer = |(at, faults): &(MonoTime, Faults)| {
             faults.get(instance).is_some_and(|counts| counts.aged(now.since(*at)).bad() > BLAMED_MIN)
         };
         let is_blamed = self.health.is_blamed(now, instance) || self.peers.values().any(by_peer);
-        (is_blamed || participations && suspected_for >= STAYS_FOR) && !self.health.has_excused_calls(now, instance)
+        (is_blamed || stays && suspected_for >= STAYS_FOR) && !self.health.has_excused_calls(now, instance)
     }
 
     /// Whether an instance is usually slower than its siblings, and `took` is within what such a difference explains.
@@ -192,7 +192,8 @@ impl Outliers {
     }
 }
 
-/// The calls that an instance gets for each one to a healthy sibling, if the share `spread` of all calls ignores the weights.
+/// The calls that an instance gets for each one to a healthy sibling, if the share `spread` of all calls ignores the
+/// weights.
 pub fn spread_weight(weight: f64, spread: f64, mean_weight: f64) -> f64 {
     let calls = |weight: f64| spread * mean_weight + (1.0 - spread) * weight;
     calls(weight) / calls(1.0)
@@ -206,11 +207,12 @@ fn usual(weight: Option<&Weight>) -> Counts {
 const LOW: f64 = 0.5;
 
 /// How many times slower than its siblings an equal instance can be, and one on a smaller or more distant machine. An
-/// instance that is slower still may have been sick since it started.
+/// instance that is slower still may have been unhealthy since it started.
 const EQUAL_MAX: f64 = 1.5;
 const BY_DESIGN_MAX: f64 = 5.0;
 
-/// What an outlier's answer counts for in its usual latency, so that a fault needs thousands of answers to become usual.
+/// What an outlier's answer counts for in its usual latency, so that a fault needs thousands of answers to become
+/// usual.
 const OUTLIER_ANSWER: f64 = 0.01;
 
 /// The `surprise` of about four slow calls in a row, and the smaller one that confirms a lasting suspicion. With lower

@@ -128,7 +128,8 @@ impl Record {
         self.failures.saturating_add(self.overtaken).saturating_add(self.overdue.map_or(0, |(calls, _)| calls)) > 1
     }
 
-    /// The latency of its latest answer, if several calls have failed since, and for no longer than a queue needs to drain.
+    /// The latency of its latest answer, if several calls have failed since, and for no longer than a queue needs to
+    /// drain.
     pub(super) fn latency_before_failures(&self) -> Option<Duration> {
         let is_recent = self.called_at.since(self.answered_at) < DRAINED_AFTER;
         self.latencies.front().copied().filter(|_| self.failures > 2 && is_recent)

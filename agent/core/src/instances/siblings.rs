@@ -144,13 +144,15 @@ impl Siblings {
         }
     }
 
-    /// Whether the instance's queue has reached the callers' timeout: its answers became very late, and now its calls fail.
+    /// Whether the instance's queue has reached the callers' timeout: its answers became very late, and now its calls
+    /// fail.
     pub fn overflows(&self, instance: &str) -> bool {
         self.records.get(instance).and_then(Record::latency_before_failures).is_some_and(|took| self.load.is_long(took))
     }
 
-    /// Looks for a queue after a proxy's report on an instance. HAProxy's means are too few for the usual test, and once
-    /// calls time out, no answer shows further growth. `backlog` is how long the instance needs for its waiting calls.
+    /// Looks for a queue after a proxy's report on an instance. HAProxy's means are too few for the usual test, and
+    /// once calls time out, no answer shows further growth. `backlog` is how long the instance needs for its waiting
+    /// calls.
     pub fn look_for_queue(&mut self, instance: &str, backlog: Option<Duration>) {
         let Some(record) = self.records.get(instance) else { return };
         let grows = !self.weights.contains_key(instance)
@@ -267,7 +269,8 @@ impl Siblings {
             && self.own.listed.iter().all(|(name, of)| of.run == 0 || self.weights.contains_key(name))
     }
 
-    /// Records that overdue calls limit the service. An instance that holds them then gets no calls to relieve the others.
+    /// Records that overdue calls limit the service. An instance that holds them then gets no calls to relieve the
+    /// others.
     pub fn record_limit(&mut self) {
         self.are_workers_short = true;
     }

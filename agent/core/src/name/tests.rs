@@ -64,7 +64,7 @@ fn a_character_that_nobody_sees_is_refused_with_its_code_point() {
 }
 
 #[test]
-fn what_shows_between_others_is_part_of_the_writing() {
+fn joiners_and_selectors_are_allowed_where_they_affect_rendering() {
     let written = [
         "می\u{200c}خواهم",
         "क्\u{200d}ष",

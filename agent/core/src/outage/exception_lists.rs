@@ -1,4 +1,5 @@
-//! Finds `exceptions` lists that match none of a service's errors. Those count as successes, so the breaker cannot open.
+//! Finds `exceptions` lists that match none of a service's errors. Those count as successes, so the breaker cannot
+//! open.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

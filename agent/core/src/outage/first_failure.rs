@@ -383,5 +383,6 @@ const TIMEOUT_MAX: Duration = Duration::from_secs(65);
 /// Beyond this count the earlier failures of an outage fade, so that its cause follows a change.
 const KIND_CALLS_MAX: u64 = 200;
 
-/// Most kinds kept for a service: what fits on a screen, and 10,000 services with names of the longest kind stay at 10 MB.
+/// Most kinds kept for a service: what fits on a screen, and 10,000 services with names of the longest kind stay at 10
+/// MB.
 const KINDS_MAX: usize = 8;

@@ -54,8 +54,8 @@ pub struct Trigger {
     /// The code and the text of the breaker's reason, or of a [`Symptom`].
     pub code: String,
     pub text: String,
-    /// The most frequent kind of this host's failures until then. For an overload, it is that of the outage before it, or
-    /// of the throttled calls.
+    /// The most frequent kind of this host's failures until then. For an overload, it is that of the outage before it,
+    /// or of the throttled calls.
     pub kind: Option<String>,
 }
 

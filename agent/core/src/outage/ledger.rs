@@ -112,7 +112,8 @@ impl Ledger {
         self.accounts.get(service)?.incidents.list.iter().rfind(|incident| incident.lasted.is_some())
     }
 
-    /// The cause to show while a service's ramp is held. After an outage it is that outage, until the overload has lasted.
+    /// The cause to show while a service's ramp is held. After an outage it is that outage, until the overload has
+    /// lasted.
     pub fn cause_of_hold(&self, now: MonoTime, view: &Service) -> Trigger {
         let is_throttled = view.breaker.ramp().is_some_and(Ramp::is_throttled);
         let account = self.accounts.get(&view.name).filter(|_| !is_throttled && self.ongoing.contains(&view.name));
@@ -332,11 +333,11 @@ impl Ledger {
         let counted = if account.failed_before <= count.failed { account.failed_before } else { 0 };
         incident.cost.failed = count.failed - before.failed.max(counted);
         incident.failing = Some(FailingPeriod { calls_before: Some(before.calls), ..FailingPeriod::default() });
-        let (refused_at, refused) = std::mem::take(&mut account.rejected_before);
-        incident.cost.rejected = if refused_at >= since { refused } else { 0 };
+        let (rejected_at, rejected) = std::mem::take(&mut account.rejected_before);
+        incident.cost.rejected = if rejected_at >= since { rejected } else { 0 };
         let of_peers = |period| host.successes_of_peers(now, view, period);
         account.incidents.begin(now, incident, before.calls.saturating_sub(before.failed), of_peers);
-        account.incidents.extend_to(since.max(refused_at));
+        account.incidents.extend_to(since.max(rejected_at));
         self.extend_failing_period(host.failures, now, view);
     }
 

@@ -24,7 +24,8 @@ pub struct OutageStats {
     pub trips: u64,
     /// How often each kind of fallback was tried, and had an answer.
     pub fallbacks: [[u64; 2]; FALLBACKS.len()],
-    /// The second attempts of failed calls and of late ones, each with the requests that they saved. They are not stored.
+    /// The second attempts of failed calls and of late ones, each with the requests that they saved. They are not
+    /// stored.
     pub second_attempts: [[u64; 2]; 2],
     /// Completed calls that a fully enforced policy would have rejected.
     pub unenforced: u64,

@@ -85,8 +85,8 @@ impl Symptoms {
         now.since(self.sampled_at) >= SAMPLE_EVERY
     }
 
-    /// Samples the direct calls of all services, and returns those that may have a symptom. `waiting` returns a service's
-    /// calls that are waiting for it.
+    /// Samples the direct calls of all services, and returns those that may have a symptom. `waiting` returns a
+    /// service's calls that are waiting for it.
     pub fn sample(&mut self, now: MonoTime, services: &Services, waiting: impl Fn(&Service) -> u64) -> Vec<SlotId> {
         let began = std::mem::replace(&mut self.sampled_at, now);
         let mut suspects = Vec::new();
@@ -280,7 +280,8 @@ const NEW_BASELINE: Duration = Duration::from_secs(3_600);
 mod tests {
     use super::*;
 
-    /// The symptom after seconds of ten calls with these mean latencies. Zero stands for a second without a completed call.
+    /// The symptom after seconds of ten calls with these mean latencies. Zero stands for a second without a completed
+    /// call.
     fn symptom(means_ms: &[u64], waiting: u64) -> Option<Symptom> {
         let (mut symptoms, mut now) = (ServiceSymptoms::default(), MonoTime::START);
         let mut baseline = crate::baseline::Baseline::default();

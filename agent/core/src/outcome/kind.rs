@@ -18,7 +18,8 @@ use crate::fnv::Fnv;
 
 /// A kind of failure: a free word such as `connect`, `TimeoutException` or `http_503`.
 ///
-/// Two are equal if they are written alike; `TimeoutException` is written `timeout`, and `ConnectionException` `connect`.
+/// Two are equal if they are written alike; `TimeoutException` is written `timeout`, and `ConnectionException`
+/// `connect`.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Kind {
     word: Arc<str>,
@@ -133,14 +134,14 @@ impl Kind {
             && self.word.ends_with(|last: char| last.is_ascii_digit())
     }
 
-    /// Whether it names an error that a service has answered with, other than a status. A report with classes but without
-    /// a kind is named after its outcome.
+    /// Whether it names an error that a service has answered with, other than a status. A report with classes but
+    /// without a kind is named after its outcome.
     pub fn is_error_reply(&self) -> bool {
         matches!(self.cause.0, Meaning::Sql(..) | Meaning::Other(_)) && self.as_str() != "ignored"
     }
 
-    /// Whether an open connection may have failed. Libraries report lost and refused ones alike as `connect`, so only the
-    /// error's classes rule that out.
+    /// Whether an open connection may have failed. Libraries report lost and refused ones alike as `connect`, so only
+    /// the error's classes rule that out.
     pub fn may_be_lost_connection(&self) -> bool {
         let has_class = |name| self.classes.as_ref().is_some_and(|classes| classes.contains(&name_hash(name)));
         match self.cause.0 {

@@ -3,7 +3,7 @@
 use super::{Call, Cause, Kind, Outcome};
 
 #[test]
-fn a_timeout_is_one_whatever_was_said_and_what_went_well_met_nothing() {
+fn cause_is_timeout_for_timeouts_and_none_for_successes() {
     let kind = Kind::parse("other").unwrap();
     let met = |outcome| Call { kind: Some(kind.clone()), ..Call::of(outcome) }.cause();
     assert_eq!(met(Outcome::Timeout), Some(Cause::TIMEOUT));

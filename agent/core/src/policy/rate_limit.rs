@@ -31,8 +31,8 @@ impl RateLimit {
         Duration::from_nanos((self.per.as_nanos() as u64).div_ceil(self.calls.into()))
     }
 
-    /// How many calls without a wait a host may make at once: those of half a second, which is how long a share takes to
-    /// follow them. A low limit allows a tenth of its calls, up to five.
+    /// How many calls without a wait a host may make at once: those of half a second, which is how long a share takes
+    /// to follow them. A low limit allows a tenth of its calls, up to five.
     pub fn burst(self) -> u32 {
         let half_second = u128::from(self.calls) * 500 / self.per.as_millis();
         (half_second as u32).max(self.calls.div_ceil(10).min(5))

@@ -39,11 +39,11 @@ impl ProxyHandler<'_> {
                 self.release(now, proxy, permit);
                 allowed
             }
-            refused @ ProxyVerdict::Rejected { .. } => {
+            rejected @ ProxyVerdict::Rejected { .. } => {
                 if enforced == Rate::ALL && matches!(state, StateKind::Open | StateKind::ForcedOpen) {
                     self.proxies.compliance(proxy).rejected(now, service);
                 }
-                refused
+                rejected
             }
             ProxyVerdict::Allowed { permit: None } => allowed,
         }

@@ -1,11 +1,12 @@
 //! Applies the weights of instances to the checks of HAProxy and Envoy.
 //!
-//! HAProxy gets a weight. Envoy can only eject, and gives a returning instance its full share. So it ejects only a clear
-//! outlier, until most of the evidence has faded. HAProxy does the same under `leastconn`, which ignores the weight of
-//! an idle server. It has no panic threshold, so it drains all failing servers but one, and slow ones only as a minority.
+//! HAProxy gets a weight. Envoy can only eject, and gives a returning instance its full share. So it ejects only a
+//! clear outlier, until most of the evidence has faded. HAProxy does the same under `leastconn`, which ignores the
+//! weight of an idle server. It has no panic threshold, so it drains all failing servers but one, and slow ones only as
+//! a minority.
 //!
-//! The agent cannot see whether Envoy balances by a hash. An ejection would then move users away from their sessions, so
-//! slow answers eject nothing unless the policy asks for that. HAProxy shows its algorithm.
+//! The agent cannot see whether Envoy balances by a hash. An ejection would then move users away from their sessions,
+//! so slow answers eject nothing unless the policy asks for that. HAProxy shows its algorithm.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -130,8 +131,8 @@ impl Check {
     }
 }
 
-/// Envoy already ejects an open instance, and one that is recovering needs calls. But a breaker stays half-open while its
-/// early probes fail, and Envoy would send that instance its full share.
+/// Envoy already ejects an open instance, and one that is recovering needs calls. But a breaker stays half-open while
+/// its early probes fail, and Envoy would send that instance its full share.
 fn needs_ejection(state: StateKind, policy: &Policy) -> bool {
     state == StateKind::Closed || state == StateKind::HalfOpen && policy.recovery == Recovery::Adaptive
 }
@@ -143,8 +144,8 @@ fn relative(weight: f64, spread: f64, others: impl Iterator<Item = Check>) -> Op
     Rate::of((((weight / best).max(spread) * 100.0).ceil() as u64).max(1), 100)
 }
 
-/// Returns the start of the ejection that the `counted` evidence supports, also during the trial that follows it. It lasts
-/// while the whole `weight` is low, because slow calls displace a part of the failed ones from the evidence.
+/// Returns the start of the ejection that the `counted` evidence supports, also during the trial that follows it. It
+/// lasts while the whole `weight` is low, because slow calls displace a part of the failed ones from the evidence.
 fn ejection(now: MonoTime, weight: f64, counted: &Weight, last: Option<Check>) -> Option<MonoTime> {
     let start = match last.and_then(|last| last.ejected_at) {
         Some(at) if now.since(at) < EJECTION_MAX + TRIAL => (weight < RETURN_WEIGHT).then_some(at),

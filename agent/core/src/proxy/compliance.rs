@@ -52,13 +52,13 @@ impl Compliance {
     }
 
     /// Records a call. `is_rejected` means that calls to the service had been rejected for at least [`KNOWN_AFTER`].
-    pub(super) fn called(&mut self, now: MonoTime, service: &ServiceName, began: MonoTime, is_refused: bool) {
+    pub(super) fn called(&mut self, now: MonoTime, service: &ServiceName, began: MonoTime, is_rejected: bool) {
         self.has_obeyed |= self.is_rejection_confirmed(now);
         self.called = Some(now);
-        if is_refused {
+        if is_rejected {
             (self.disobeyed, self.has_obeyed) = (Some(now), false);
         }
-        self.rejected.take_if(|(refused, at)| is_refused || refused == service && began >= *at);
+        self.rejected.take_if(|(rejected, at)| is_rejected || rejected == service && began >= *at);
     }
 
     /// Returns `None` if nothing has been observed yet, or the proxy has not been seen for [`REMEMBERED_FOR`].
@@ -104,8 +104,8 @@ mod tests {
         MonoTime::from_millis(seconds * 1_000)
     }
 
-    fn call(compliance: &mut Compliance, second: u64, is_refused: bool) {
-        compliance.called(at(second), &ServiceName::parse("payments").unwrap(), at(second), is_refused);
+    fn call(compliance: &mut Compliance, second: u64, is_rejected: bool) {
+        compliance.called(at(second), &ServiceName::parse("payments").unwrap(), at(second), is_rejected);
     }
 
     #[test]
@@ -123,7 +123,7 @@ mod tests {
     }
 
     #[test]
-    fn one_that_calls_a_refused_service_must_be_observed_again() {
+    fn proxy_that_disobeys_must_be_observed_again() {
         let mut compliance = Compliance::default();
         compliance.obeyed();
         compliance.asked(at(1));
@@ -134,7 +134,7 @@ mod tests {
     }
 
     #[test]
-    fn a_refusal_is_confirmed_by_a_log_without_later_calls() {
+    fn a_rejection_is_confirmed_by_a_log_without_later_calls() {
         for (calls, state) in [(&[][..], None), (&[1], Some(ProxyState::Obeys)), (&[1, 3], None)] {
             let mut compliance = Compliance::default();
             compliance.asked(at(2));

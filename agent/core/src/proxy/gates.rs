@@ -53,13 +53,13 @@ impl ProxyHandler<'_> {
     }
 
     /// Records the calls that nginx has rejected. They are the demand that earns probes and sizes the ramp.
-    pub fn take_gated(&mut self, now: MonoTime, proxy: ProxyId, refused: &BTreeMap<ServiceName, u32>) {
+    pub fn take_gated(&mut self, now: MonoTime, proxy: ProxyId, rejected: &BTreeMap<ServiceName, u32>) {
         let users = &mut self.proxies.gates.users;
         if users.len() < USERS_MAX || users.contains_key(&proxy) {
             users.insert(proxy, now);
         }
         self.proxies.compliance(proxy).asked(now);
-        for (service, calls) in refused {
+        for (service, calls) in rejected {
             self.proxies.compliance(proxy).obeyed();
             self.breakers.record_demand(now, proxy, service.as_str(), *calls);
         }
@@ -85,8 +85,8 @@ impl ProxyHandler<'_> {
 fn restricted(breakers: &dyn Breakers) -> BTreeSet<ServiceName> {
     let (services, peers) = (breakers.services(), breakers.registry().peers());
     let is_limited = |view: &Service| view.backlog_reason().is_some() || view.backlogs.peers.is_some();
-    let refusing = services.views_after(None).filter(|view| is_tripped(view) || is_limited(view));
-    let tracked = refusing.flat_map(|view| services.views_from(view.name.as_str())).map(|view| &view.name);
+    let rejecting = services.views_after(None).filter(|view| is_tripped(view) || is_limited(view));
+    let tracked = rejecting.flat_map(|view| services.views_from(view.name.as_str())).map(|view| &view.name);
     let untracked = peers.services_after(None).filter(|name| services.view(name.as_str()).is_none());
     let is_instance =
         |name: &ServiceName| name.as_str().rsplit_once('/').is_some_and(|(_, last)| last.parse::<SocketAddr>().is_ok());

@@ -40,7 +40,7 @@ impl ProxyHandler<'_> {
         }
         let services = self.breakers.services();
         let outlook = services.outlook_of(now, service)?;
-        let refused = self.breakers.query(now, caller, service)?.err();
+        let rejected = self.breakers.query(now, caller, service)?.err();
         let view = services.view(service)?;
         let is_overdue = has_overdue_limit(caller, view);
         let is_limited = is_overdue && outlook.state == StateKind::Closed
@@ -54,9 +54,9 @@ impl ProxyHandler<'_> {
             let trial = self.proxies.stalls.trial_share(now, proxy, name, is_due).unwrap_or(Rate::ALL);
             share = share.min(trial.rest().times(outlook.enforced).rest());
         }
-        let rejection = refused.map(|refused| ProxyRejection {
-            reason: self.breakers.services().explain(&refused),
-            retry_after: refused.refusal.retry_after,
+        let rejection = rejected.map(|rejected| ProxyRejection {
+            reason: self.breakers.services().explain(&rejected),
+            retry_after: rejected.refusal.retry_after,
         });
         let guidance = Guidance {
             state: outlook.state,

@@ -223,8 +223,8 @@ impl ProxyHandler<'_> {
         }
         let began = now.before(calls.call.duration.unwrap_or_default());
         let is_bound = proxy.kind != ProxyKind::HaProxy || self.is_checked(now, &top(service.clone()));
-        let is_refused = is_bound && was_long_rejected(self.breakers, now, began, proxy.caller(), service);
-        self.proxies.compliance(proxy).called(now, service, began, is_refused);
+        let is_rejected = is_bound && was_long_rejected(self.breakers, now, began, proxy.caller(), service);
+        self.proxies.compliance(proxy).called(now, service, began, is_rejected);
     }
 }
 

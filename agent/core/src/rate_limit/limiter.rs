@@ -257,7 +257,8 @@ impl Limiter {
         demand
     }
 
-    /// Returns the part of the limit that is due to each class. The budget may stay above the ceiling, but not rise there.
+    /// Returns the part of the limit that is due to each class. The budget may stay above the ceiling, but not rise
+    /// there.
     fn divide(&mut self, now: MonoTime, own: Demands, ceiling: Rate, silent_after: Duration) -> [Rate; 3] {
         let is_silent = |peer: &&Peer| now.since(peer.heard_at) > silent_after;
         let held = total(self.peers.values().filter(is_silent).map(|peer| peer.report.claim));

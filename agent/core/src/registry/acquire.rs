@@ -274,15 +274,15 @@ impl Registry {
             path.compare_with_siblings(&mut self.services, context.now);
         }
         let slot = path.slots()[0];
-        let refused = how == Admission::WouldReject;
-        let is_unenforced = refused && (refusing.contains(&true) || !self.is_only_rate_limited(path));
+        let would_reject = how == Admission::WouldReject;
+        let is_unenforced = would_reject && (refusing.contains(&true) || !self.is_only_rate_limited(path));
         self.update_backlogs(context.now, path, context.caller, |backlog, child, _| {
             backlog.record_source(context.now, ask.source);
             backlog.begin(context.now, 1, child);
         });
         let service = self.services.at_mut(slot);
         service.totals.granted += 1;
-        service.totals.would_reject += u64::from(refused);
+        service.totals.would_reject += u64::from(would_reject);
         // A probe that hangs must not hide a recovery. The limit on overdue calls paces those that follow it.
         let frees_slot = is_probe
             && ask.holder.is_connected()

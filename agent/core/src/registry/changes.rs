@@ -20,13 +20,13 @@ impl Registry {
     #[inline(never)]
     pub(super) fn own_change(&mut self, context: &mut Context<'_>, slot: SlotId, notice: Option<Notice>) {
         let service = self.services.at_mut(slot);
-        let mut stands = false;
+        let mut has_tripped = false;
         if let Some(Notice::Changed(change)) = &notice {
             service.users.follow(context.now, context.caller, change);
-            stands = service.follow(context.now, change);
+            has_tripped = service.follow(context.now, change);
         }
         self.propagate(context, slot, notice);
-        if stands {
+        if has_tripped {
             self.alert(context, slot, Urgency::Trip);
         }
     }

@@ -3,8 +3,8 @@
 //! Each inner call has its own permit and outcome. If the slot were free between two of them, another caller would take
 //! it, and the next inner call would have to be rejected or exceed the limit.
 //!
-//! **Invariant:** a held slot counts once: through its borrower while it has one, and otherwise by itself. A borrower is
-//! a permit, or the hold that has continued that permit.
+//! **Invariant:** a held slot counts once: through its borrower while it has one, and otherwise by itself. A borrower
+//! is a permit, or the hold that has continued that permit.
 
 use std::collections::BTreeMap;
 

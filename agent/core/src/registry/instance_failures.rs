@@ -39,7 +39,8 @@ impl Registry {
         }
     }
 
-    /// Lifts the limit on overdue calls if most of them are among the `avoided` ones, because further calls go elsewhere.
+    /// Lifts the limit on overdue calls if most of them are among the `avoided` ones, because further calls go
+    /// elsewhere.
     pub fn excuse_overdue_calls(&mut self, context: &mut Context<'_>, service: &str, avoided: u64) {
         let Some(slot) = self.services.find(service) else { return };
         let backlogs = &self.services.at(slot).backlogs;

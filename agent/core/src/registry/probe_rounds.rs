@@ -36,7 +36,7 @@ impl Registry {
     /// Ends a call in its rounds. Returns why its failure must not count, if there is a reason.
     #[cold]
     pub(super) fn end_probe(&mut self, now: MonoTime, id: PermitId, permit: &Permit, call: &Call) -> Option<Discount> {
-        let (guards, probe) = (self.cluster.settings.switches, id.as_u64());
+        let (switches, probe) = (self.cluster.settings.switches, id.as_u64());
         let (took, patience) = (now.since(permit.since), self.services.at(permit.service).answer_times.patience());
         let discount = Discount::of_recovery(&mut self.services, now, probe, permit, call);
         if discount == Some(Discount::Remnant) {
@@ -57,7 +57,7 @@ impl Registry {
                 Classified::Counts(sample) if is_good_probe(service.breaker.policy(), sample) => {
                     service.round.succeeded(probe);
                 }
-                Classified::Nowhere if guards.fresh_evidence && permit.is_probe => {
+                Classified::Nowhere if switches.fresh_evidence && permit.is_probe => {
                     service.round.inconclusive(now, probe, took, patience);
                 }
                 Classified::Counts(_) | Classified::Nowhere | Classified::Vanished(_) => service.round.failed(probe),

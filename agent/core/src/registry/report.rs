@@ -380,7 +380,7 @@ impl Registry {
         }
         let opens = notice.as_ref().and_then(Notice::trip).is_some();
         let was_failing = self.services.at(slot).evidence.row > 0;
-        let testified = match fate {
+        let evidence = match fate {
             Disposition::InWindow(sample) | Disposition::Probe(sample) => {
                 self.record_evidence(context.now, path, level, sample)
             }
@@ -395,7 +395,7 @@ impl Registry {
         if was_failing && self.cluster.has_news_of_success(context.now, self.services.at_mut(slot)) {
             self.alert(context, slot, Urgency::Poll);
         }
-        let fails = testified.is_some_and(|calls| calls.failed > 0);
+        let fails = evidence.is_some_and(|calls| calls.failed > 0);
         (fate, fails && self.judge_failure(context, slot) || opens)
     }
 

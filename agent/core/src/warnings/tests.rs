@@ -57,7 +57,7 @@ const SHOP: &[(&str, &str, u64)] =
 
 proptest! {
     #[test]
-    fn what_is_no_more_than_25_milliseconds_slower_is_no_warning(took in prop::collection::vec(0_u64..=25, 1..2_000)) {
+    fn latency_up_to_25_milliseconds_raises_no_warning(took in prop::collection::vec(0_u64..=25, 1..2_000)) {
         let mut calls = Calls::default();
         for ms in took {
             calls.now_ms += 50;
@@ -140,7 +140,7 @@ fn a_warning_ends_when_nobody_calls() {
 }
 
 #[test]
-fn what_lasts_for_an_hour_is_the_new_usual() {
+fn slowdown_becomes_the_baseline_after_an_hour() {
     let mut calls = shop();
     assert_eq!(calls.play(3_500, &[("shop", "ads", 100)]), ["ads because of ads"]);
     assert_eq!(calls.play(3_500, &[("shop", "ads", 100)]), ["ads is well"]);
@@ -168,7 +168,7 @@ fn warnings_by_night(ms: u64, failing: u64) -> [usize; 5] {
 }
 
 #[test]
-fn a_service_that_is_slower_or_fails_more_each_night_is_warned_of_in_the_first() {
+fn nightly_slowdown_or_partial_failure_warns_only_on_the_first_night() {
     assert_eq!(warnings_by_night(100, 0), [1, 0, 0, 0, 0]);
     assert_eq!(warnings_by_night(20, 5), [1, 0, 0, 0, 0]);
     assert!(warnings_by_night(20, 10).iter().all(|warnings| *warnings > 0), "an outage is never usual");

@@ -1,7 +1,8 @@
 //! Counts the calls that callers abandoned during an incident, although no breaker counts them as failures.
 //!
-//! A breaker compares an abandoned call with the latest answers, which in an overload are all late. The views compare it
-//! with the baseline. Such calls start no incident and prolong none, because the loser of two hedged calls looks the same.
+//! A breaker compares an abandoned call with the latest answers, which in an overload are all late. The views compare
+//! it with the baseline. Such calls start no incident and prolong none, because the loser of two hedged calls looks the
+//! same.
 
 use std::time::Duration;
 

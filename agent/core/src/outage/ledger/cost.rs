@@ -136,8 +136,8 @@ impl Ledger {
         calls: u32,
     ) -> u64 {
         let path = || levels(service).filter_map(|path| services.view(path));
-        let refuses = |view: &&Service| view.state() != StateKind::Closed && !view.never_rejects();
-        let by = path().find(|view| view.state() == StateKind::ForcedOpen).or_else(|| path().find(refuses));
+        let rejects = |view: &&Service| view.state() != StateKind::Closed && !view.never_rejects();
+        let by = path().find(|view| view.state() == StateKind::ForcedOpen).or_else(|| path().find(rejects));
         let Some(asked) = services.view(service) else { return 0 };
         path().for_each(|view| self.resume(now, view));
         let Some(by) = by else {

@@ -1,7 +1,7 @@
 //! Notices in shadow mode that a stall has filled a worker pool.
 //!
-//! Enforcing would have kept workers free, and rejected the calls that they then made. In shadow mode all workers are stuck,
-//! so no such call is made, and none can be counted. Only the late outcomes show that enforcing has a cost.
+//! Enforcing would have kept workers free, and rejected the calls that they then made. In shadow mode all workers are
+//! stuck, so no such call is made, and none can be counted. Only the late outcomes show that enforcing has a cost.
 
 use std::time::Duration;
 

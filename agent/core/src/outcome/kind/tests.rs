@@ -106,7 +106,7 @@ fn a_list_catches_what_commands_return() {
 }
 
 #[test]
-fn what_is_said_to_be_something_else_is_not_meant() {
+fn kinds_with_different_meanings_do_not_match() {
     for (listed, reported) in [
         ("ConnectionResetError", "ConnectionRefusedError"),
         ("ConnectionRefusedError", "ConnectionResetError"),
