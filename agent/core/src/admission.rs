@@ -1,9 +1,9 @@
 //! Decides whether a call may go ahead. Every rule by which the agent rejects, delays or paces a call is in `LIMITS`,
 //! except for the reserve of a pool that several processes share, which the driver applies first.
 //!
-//! A limit says whether it refuses a call, and `enforcement` says whether that refusal applies. `outlook` derives from the
-//! same list what clients may decide alone, and `discount` lists the failures that do not count. The state of each
-//! service stays in `services`.
+//! A limit says whether it refuses a call. Such a *refusal* becomes a rejection only if it is enforced, which
+//! `enforcement` decides, and the call does not wait. `outlook` derives from the same list what clients may decide
+//! alone, and `discount` lists the failures that do not count. The state of each service stays in `services`.
 
 mod caller_events;
 pub mod concurrency;
@@ -28,16 +28,16 @@ use limit::Limit;
 pub use outlook::{Located, Outlook};
 pub(crate) use request::{Host, Request};
 
-/// The first refusal that is enforced answers the call.
+/// The limits, in the order of their checks. The first refusal that is enforced becomes the answer to the call.
 const LIMITS: [&dyn Limit; 6] = [
     // A trip or an override explains more than any limit, and has the longest retry time.
     &state::State,
     // Calls that hang also fill `max_concurrent`, so the hang is the better reason.
     &overdue::Overdue,
     &concurrency::Concurrency,
-    // A call that another limit refuses is no demand for a share of the rate.
+    // A call that another limit refuses must not count as demand for a share of the rate limit.
     &rate::Rate,
-    // The rest share out the permits that the limits above allow.
+    // The remaining limits distribute the permits that the limits above allow.
     &job_pace::JobPace,
     &turn::Turn,
 ];
@@ -65,7 +65,7 @@ impl Decision {
         self.refusals.refusing_states
     }
 
-    /// Records its refusals, whether or not they were enforced.
+    /// Records the decision's refusals, whether or not they were enforced.
     #[inline]
     pub(crate) fn record(&self, services: &mut Services, request: &Request) {
         for (level, slot) in request.path.slots().iter().enumerate() {

@@ -1,4 +1,4 @@
-//! One caller's calls in flight to a service, as evidence before any of them fails.
+//! Tracks one caller's calls in flight to a service, to detect trouble before any of them fails.
 //!
 //! Overdue calls limit new ones (`limit`), in any state of the breaker, to protect the caller's `pool`. A growing
 //! `queue` or `throttling` shows an overload, which the breaker hands to its ramp. Neither counts the caller's own
@@ -43,21 +43,21 @@ use waiting::Waiting;
 pub struct Backlog {
     ages: Ages,
     activity: Activity,
-    /// That of the caller's most delayed process.
+    /// The lag of the caller's most delayed process.
     lag: Lag,
     baseline: Baseline,
     long: LongCalls,
     pool: Pool,
     waiting: Waiting,
-    /// Calls that have ended according to a client's counts. They stay in `ages` until their durations follow.
+    /// Calls that a client's counts report as ended. They stay in `ages` until their durations are reported too.
     undated: u64,
     answered_at: Option<MonoTime>,
     answered_in_time_at: MonoTime,
     /// The calls that were answered or cancelled in time since one last became overdue.
     answered_run: u64,
     cancelled_run: u64,
-    /// For the calls through a parent: the first children that were called since the latest answer, or 0. A stall needs
-    /// all three, because each child has a limit of its own.
+    /// Only in a parent's backlog: the serial numbers of the first three children that were called since the latest
+    /// answer, or 0. A stall must affect three children, because each child has a limit of its own.
     children: Option<[u32; 3]>,
     /// Until when permits may be held by open streams.
     streams_until: MonoTime,
@@ -66,7 +66,7 @@ pub struct Backlog {
     /// Since when there has been a stall or a full pile.
     holds_since: Option<MonoTime>,
     limit: Option<Box<Limit>>,
-    /// When a limit last had a cause.
+    /// When the cause of a limit was last present.
     limited_at: Option<MonoTime>,
     /// When a call last became overdue while several others were.
     stuck_at: Option<MonoTime>,
@@ -136,7 +136,7 @@ impl Backlog {
         &self.baseline
     }
 
-    /// Notes that a trip or an overload begins, with the callers' timeout if one has shown.
+    /// Records that a trip or an overload begins. `timeout` is the callers' timeout, if failures have revealed it.
     pub fn note_trouble(&mut self, now: MonoTime, timeout: Option<Duration>) {
         self.baseline.note_trouble(now);
         timeout.into_iter().for_each(|timeout| self.baseline.forget_queue(now, timeout));
@@ -158,12 +158,12 @@ impl Backlog {
         self.activity.record(now, 1);
     }
 
-    /// Records that a call was told to wait, which is no new demand.
+    /// Records that a call was told to wait. This does not count as new demand.
     pub fn record_wait(&mut self, now: MonoTime) {
         self.activity.record(now, 0);
     }
 
-    /// Records a client's counts.
+    /// Records how many calls a client has begun and ended without permits.
     pub fn track(&mut self, now: MonoTime, change: InFlightChange, child: u32) {
         self.lag.merge(now, change.source.lag);
         if change.began > 0 || change.ended > 0 {
@@ -183,7 +183,7 @@ impl Backlog {
         self.reduce_pile(overdue, 0);
     }
 
-    /// Supplies the start of calls that a client's counts have ended.
+    /// Removes calls that were reported as ended, now that their start time is known.
     pub fn date_ended(&mut self, began: MonoTime, calls: u32) {
         let calls = self.undated.min(calls.into());
         self.undated -= calls;
@@ -195,8 +195,8 @@ impl Backlog {
         self.reduce_pile(overdue, 0);
     }
 
-    /// Records the outcome of a call with a permit. Libraries release that of an open stream or body after a second, so
-    /// while they do, a younger call is not overdue.
+    /// Records the outcome of a call with a permit. Libraries release the permit of an open stream or response body
+    /// after a second. While such releases occur, a call that is younger than that is not overdue.
     #[inline]
     pub fn record_permit(
         &mut self,
@@ -216,7 +216,7 @@ impl Backlog {
             return;
         }
         if STREAM_RELEASE.contains(&held) && (outcome == Outcome::Cancelled || is_open_body) {
-            // The rarer streams are, the longer the next one is expected.
+            // The rarer streams are, the longer the backlog keeps expecting another one.
             let gap = self.last_stream_at.replace(now).map(|at| now.since(at)).filter(|gap| *gap <= STREAMS_FOR_MAX);
             let expected = (gap.unwrap_or_default() * 4).clamp(STREAMS_FOR, STREAMS_FOR_MAX);
             self.streams_until = self.streams_until.max(now + expected);
@@ -287,7 +287,7 @@ impl Backlog {
             }
             Delay::record(&mut self.delay, now, took, misses.latency, self.pool.filled_at(now));
         }
-        // The initial measurement would follow a queue as it grows.
+        // End the baseline's initial measurement, or it would learn a growing queue as usual.
         if self.delay.as_ref().is_some_and(|delay| delay.has_grown()) && self.baseline.knows_p90() {
             self.baseline.settle(now);
         }
@@ -309,7 +309,8 @@ impl Backlog {
         confirmed.before(self.allowance(confirmed, around))
     }
 
-    /// Adds answers to the baseline. A proxy's average goes only here, because it lags too much to show a queue.
+    /// Adds answers to the baseline. A proxy's average latency is recorded only here, because it lags too much to show
+    /// a queue.
     #[inline]
     pub fn learn_latency(&mut self, now: MonoTime, took: Duration, calls: u32) {
         self.long.record_answers(now, took, calls);
@@ -318,7 +319,8 @@ impl Backlog {
         }
     }
 
-    /// Whether its answers are delayed about as much as `latency`; `None` if it had none in twice that time.
+    /// Whether this caller's answers are delayed by about as much as `latency`. Returns `None` if it had no answer in
+    /// twice that time, or if the usual latency is too long to tell.
     pub fn shares_delay(&self, now: MonoTime, latency: Duration) -> Option<bool> {
         self.answered_at.filter(|at| now.since(*at) <= latency * 2)?;
         // Such a delay would not show beside a longer usual latency.
@@ -341,7 +343,8 @@ impl Backlog {
             || self.overload(now, Duration::ZERO, u32::MAX).is_some()
     }
 
-    /// Returns where a ramp starts, if a queue or a quota has lasted for `sustained`. All hosts get `answer_rate` answers a second.
+    /// Returns the starting values of a ramp, if a queue or a quota has lasted for `sustained`. `answer_rate` is the
+    /// number of answers a second on all hosts together.
     #[inline]
     pub fn overload(&self, now: MonoTime, sustained: Duration, answer_rate: u32) -> Option<OverloadEntry> {
         let has_lasted = |since: MonoTime| now.since(since) >= sustained;
@@ -360,7 +363,7 @@ impl Backlog {
         self.delay.iter_mut().for_each(|delay| delay.confirm(now, growth));
     }
 
-    /// Returns where a ramp starts, if a part of the latest calls was throttled.
+    /// Returns the starting values of a ramp, if a part of the latest calls was throttled.
     pub fn throttled(&self, now: MonoTime) -> Option<OverloadEntry> {
         let share = self.throttling.as_ref()?.untested_share(now)?;
         let (cause, usual) =
@@ -378,12 +381,12 @@ impl Backlog {
         })
     }
 
-    /// Returns where a ramp starts, if most answers are delayed.
+    /// Returns the starting values of a ramp, if most answers are delayed.
     pub fn delayed(&self, now: MonoTime) -> Option<OverloadEntry> {
         Some(self.delay.as_ref().filter(|delay| delay.is_current(now))?.entry(self.baseline.misses()?.latency))
     }
 
-    /// The same, if their delay has also grown.
+    /// Like [`Backlog::delayed`], but only if the delay has also grown.
     pub fn queued(&self, now: MonoTime) -> Option<OverloadEntry> {
         self.delayed(now).filter(|_| self.delay.as_ref().is_some_and(|delay| delay.has_grown()))
     }
@@ -414,10 +417,11 @@ impl Backlog {
     }
 }
 
-/// A ramp starts at this part of the calls that were served, where a quota throttles hardly any.
+/// After throttling, a ramp starts at this fraction of the calls that were served. A quota throttles hardly any calls
+/// at that rate.
 const BELOW_QUOTA: Rate = Rate::percent(80);
 
-/// The ages at which the release of a stream's permit arrives.
+/// The range of ages at which a library's release of a stream's permit reaches the agent.
 const STREAM_RELEASE: std::ops::Range<Duration> = Duration::from_millis(900)..Duration::from_millis(1_250);
 const STREAMS_FOR: Duration = Duration::from_secs(5);
 const STREAMS_FOR_MAX: Duration = Duration::from_secs(60);

@@ -24,14 +24,14 @@ pub struct Baseline {
     misses: Option<Misses>,
     faded_at: MonoTime,
     first_call: MonoTime,
-    /// When an answer was last learned without a comparison.
+    /// When an answer was last learned without being compared with the baseline.
     unchecked_at: Option<MonoTime>,
     /// The latency of the fastest recent answers. It falls at once, and rises over about ten answers.
     floor: Duration,
     is_restored: bool,
     /// Whether the initial measurement is over. Until then, the sample has all answers, and each is learned at once.
     is_settled: bool,
-    /// Whether trouble has followed the initial measurement so soon that this may have included a queue.
+    /// Whether trouble came so soon after the initial measurement that the measurement may have included a queue.
     is_doubtful: bool,
     sample: Sample,
     /// The consecutive unusual samples, and the time that they cover.
@@ -49,7 +49,8 @@ pub struct UsualLatency {
     pub mean: Duration,
 }
 
-/// A distribution without its [`Hits`]. Those may bypass a queue, so only the rest can show one.
+/// A latency distribution without its likely cache [`Hits`]. Hits may bypass a queue, so only the other calls can show
+/// one.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Misses {
     pub latency: UsualLatency,
@@ -139,7 +140,7 @@ impl Baseline {
         self.is_doubtful |= self.unchecked_at.is_some_and(|at| now.since(at) < INITIAL);
     }
 
-    /// Fewer answers may all be cache hits by chance.
+    /// Whether there are enough answers for a 90th percentile. Fewer may all be cache hits by chance.
     pub fn knows_p90(&self) -> bool {
         self.is_settled || self.learned.total() >= ANSWERS_INITIAL / 2
     }
@@ -184,7 +185,8 @@ impl Baseline {
     #[inline]
     pub fn record_answers(&mut self, now: MonoTime, took: Duration, calls: u32, is_troubled: bool) -> bool {
         self.floor = took.min(self.floor + took.saturating_sub(self.floor) / 8);
-        // Calls of 20 s are missing from the first 20 s of answers. So those of the next 20 s count twice.
+        // Calls that take 20 s are missing from the first 20 s of answers. To make up for that, those that end in the
+        // next 20 s count twice.
         let is_early = !self.is_restored && !is_troubled && now.since(self.first_call) / 2 < took;
         if is_early || !self.is_settled {
             self.learn_at_once(now, took, calls, is_early);
@@ -209,8 +211,8 @@ impl Baseline {
         if self.usual.is_some() || self.sample.answers.total() >= ANSWERS_MIN {
             self.summarize();
         }
-        // Half of the measurement must do if all answers become slower, or it would follow a growing queue.
-        // A queue that has grown from the start is left to `forget_queue`.
+        // If all answers become slower, end the measurement at half its length, or it would learn a growing queue. A
+        // queue that has grown from the start is left to `forget_queue`.
         let is_new = took * 8 < now.since(self.first_call);
         let is_rising = is_new && self.misses.is_some_and(|misses| self.floor > misses.latency.median * 5 / 4);
         let divisor = 1 + u32::from(is_rising);
@@ -271,14 +273,15 @@ impl Baseline {
 pub(crate) const ANSWERS_MIN: u64 = 10;
 const SAMPLE_MIN: Duration = Duration::from_secs(1);
 
-/// The least extent of the initial measurement.
+/// The minimum number of answers and duration of the initial measurement.
 const ANSWERS_INITIAL: u64 = 100;
 const INITIAL: Duration = Duration::from_secs(10);
 
 /// A change that lasts this long, and for three samples, becomes the baseline.
 const LASTING: Duration = Duration::from_secs(180);
 
-/// An episode with fewer of the calls than this cannot become the 90th percentile by itself.
+/// An episode is brief if it has at most one in this many of the learned calls. It then cannot determine the 90th
+/// percentile by itself.
 const BRIEF_ONE_IN: u64 = 12;
 
 /// Older answers fade, unless too few would remain for a 99th percentile.

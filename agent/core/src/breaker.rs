@@ -4,8 +4,8 @@
 //! [`Breaker::admission`] only checks, and [`Breaker::grant`] reserves. [`Breaker::settle`] records the outcome. Every
 //! grant carries the generation of its state, and outcomes of an older generation are not counted (resilience4j, Polly
 //! and Sentinel let late outcomes of Closed decide HalfOpen). A HalfOpen permit is reserved by the grant and released
-//! by exactly one settlement; only a probe round exceeds the limit. Open is timed from its transition, and no outcome ends
-//! it. Reading never changes anything.
+//! by exactly one settlement; only a probe round exceeds the limit. Open is timed from its transition, and no outcome
+//! ends it. Reading never changes anything.
 //!
 //! `tests/data/breaker_vectors.json` checks these rules.
 //!
@@ -69,9 +69,9 @@ pub struct Breaker {
     state: State,
     generation: u32,
     since: MonoTime,
-    /// Why it is in this state; `None` until the first transition.
+    /// Why the breaker is in this state; `None` until the first transition.
     reason: Option<Reason>,
-    /// Why it began to reject calls. Probes and a ramp do not replace this.
+    /// Why the breaker began to reject calls. Probes and a ramp do not replace this.
     cause: Option<Box<Reason>>,
     window: Window,
     /// Calls in flight that are already slow. They count as if they were in the window.
@@ -111,7 +111,7 @@ pub struct Breaker {
     overloaded_until: MonoTime,
     /// The highest first share of the next ramp, if the last one exceeded a quota.
     quota_share: Option<Rate>,
-    /// The rate of acquires while calls may be refused.
+    /// The rate of acquires while calls may be rejected.
     pub demand: Demand,
     /// The serial number of the last call granted in a ramp.
     ramped: u32,
@@ -128,13 +128,13 @@ pub struct Breaker {
 /// The receipt for one permitted call. It records what admitted the call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Grant {
-    /// By the state of this generation.
+    /// The state with this generation admitted the call.
     State(u32),
-    /// The same, for a probe that outlived its lease and no longer counts towards the limit.
+    /// Like `State`, for a probe that has outlived its lease and no longer counts towards the limit on probes.
     Overdue(u32),
-    /// By a ramp, with a serial number that is unique in its breaker.
+    /// A ramp admitted the call. The serial number is unique in its breaker.
     Ramped(u32),
-    /// As a probe of an opening, with a serial number that is unique in this incarnation.
+    /// The call is a probe of a cluster trip. The serial number is unique in this incarnation.
     Probe(u32),
     /// The state refuses the call, but the refusal is not enforced. The outcome is not counted.
     Unenforced,
@@ -143,20 +143,22 @@ pub enum Grant {
 /// The calls of this host before the breaker left Closed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct BeforeTrip {
-    /// Zero if unknown.
+    /// The usual latency, split into likely cache hits and the other calls. Zero if unknown.
     pub misses: Misses,
-    /// Whether those may include a queue, because the trouble began with the first calls.
+    /// Whether that latency may include a queue, because the trouble began with the first calls.
     pub is_baseline_doubtful: bool,
-    /// Calls per 1,000 s: all, the successes, and all in the last second.
+    /// The rate of all calls, per 1,000 s.
     pub rate: u32,
+    /// The rate of successes, per 1,000 s.
     pub success_rate: u32,
+    /// The rate of all calls in the last second, per 1,000 s.
     pub latest_rate: u32,
-    /// The failure rate of the last second, if it had many calls and stayed below the threshold. At such a rate a run of
-    /// failures can trip by chance.
+    /// The failure rate of the last second, if it had many calls and stayed below the threshold. At such a rate a run
+    /// of failures can trip by chance.
     pub failing: Rate,
     /// The failure rate well before the trouble began.
     pub usually_failing: Rate,
-    /// Whether the latest ramp since then has ended in a long queue.
+    /// Whether the latest ramp since the trip has ended in a long queue.
     pub has_overloaded: bool,
 }
 
@@ -167,21 +169,22 @@ pub struct RampInputs {
     pub baseline: Duration,
     /// The total demand of all hosts that recover together, in calls per 1,000 s.
     pub demand: u64,
-    /// The part of it that the ramps of peers already allow.
+    /// The part of that demand that the ramps of peers already allow.
     pub allowed: u64,
     /// Whether a probe failed after one that succeeded.
     pub are_probes_mixed: bool,
-    /// Whether other pools recover too.
+    /// Whether hosts in other regions are recovering too.
     pub is_shared: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Admission {
     Allowed,
-    /// The state refused, but the policy is enforced for part of the calls only.
+    /// A limit refused the call, but it is allowed because the policy is not fully enforced.
     WouldReject,
 }
 
+/// A limit's verdict against a call. It becomes a rejection if it is enforced and the call does not wait.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Refusal {
     pub state: StateKind,
@@ -196,6 +199,7 @@ pub struct Settled {
     pub notice: Option<Notice>,
 }
 
+/// Where an outcome was counted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Disposition {
     InWindow(Sample),
@@ -280,7 +284,7 @@ impl Breaker {
         }
     }
 
-    /// Whether a call at `now` would be let through by the state. Changes nothing.
+    /// Checks whether the state allows a call at `now`. Changes nothing.
     pub fn admission(&self, now: MonoTime) -> Result<(), Refusal> {
         match &self.state {
             State::Closed | State::Disabled(_) | State::MetricsOnly { .. } => Ok(()),
@@ -305,7 +309,7 @@ impl Breaker {
         }
     }
 
-    /// Whether any of its next `refusals` would be enforced. Of n refusals exactly floor(n x share) are.
+    /// Whether any of the breaker's next `refusals` would be enforced. Of n refusals, exactly floor(n x share) are.
     pub fn would_enforce(&self, refusals: u8) -> bool {
         self.enforce_debt + self.policy.enforce.ppm() * u32::from(refusals) >= Rate::ALL.ppm()
     }
@@ -328,7 +332,7 @@ impl Breaker {
             *probes_in_flight += 1;
             let latest = now + self.policy.half_open.max_wait;
             *deadline = Some(deadline.map_or(latest, |deadline| deadline.min(latest)));
-            // The whole wait has passed without many calls, so the backoff applies again.
+            // The whole wait has passed with too few calls for an early probe, so the backoff applies again.
             if !self.early.applies() {
                 *pace = Pace::Once;
             }
@@ -455,7 +459,7 @@ impl Breaker {
         }
         let is_unusual = matches!(reason, Some(Reason::Unusual { .. }));
         reason = self.relax(now, reason).map(|reason| self.with_deferral(now, reason));
-        // Tolerated failures are real, so the next close must not learn them as a false trip.
+        // Tolerated failures are real, so adaptive detection must not learn them as a false trip at the next close.
         if let Some(baseline) = self.baseline.as_mut().filter(|_| is_unusual && reason.is_none()) {
             baseline.confirm_trip();
         }
@@ -520,8 +524,8 @@ impl Breaker {
         Settled { fate: Disposition::Probe(sample), notice }
     }
 
-    /// Whether enough probes were answered and none failed, ignored answers included. Those decide only after a wait,
-    /// because counted answers may still arrive.
+    /// Whether enough probes were answered and none failed. Ignored answers, such as a 404, count here, but only after
+    /// a wait, because answers that count as successes or failures may still arrive.
     fn has_enough_answers(&self, now: MonoTime) -> bool {
         let State::HalfOpen { probes, answered, .. } = &self.state else { return false };
         let enough = probes.counts().total + answered >= self.policy.half_open.verdict.probes();

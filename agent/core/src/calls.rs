@@ -1,4 +1,4 @@
-//! Calls that were made, and how they are counted.
+//! The types that count calls and their outcomes: windows, spans, histograms and totals.
 
 pub mod abandonments;
 pub mod answer_times;

@@ -1,15 +1,16 @@
 //! Health checks: which hosts ping a service, and their combined verdict.
 //!
-//! The whole cluster pings a service about twice an interval, however many hosts there are. Every host with the check
-//! ranks the live hosts that have it too, by a hash of service and host, and the first two ping. All hosts compute the
-//! same ranking. If one dies or is cut off, the next takes over within an interval.
+//! A *ping* is one run of a check. The whole cluster pings a service about twice an interval, however many hosts there
+//! are. Every host with the check ranks the live hosts that have it too, by a hash of service and host, and the first
+//! two ping. All hosts compute the same ranking. If one dies or is cut off, the next takes over within an interval.
 //!
 //! Successful pings are normally not gossiped: a silent pinger implies a healthy service. During an outage they are,
-//! because a success lets real calls probe at once. A service is unhealthy when all its pingers fail and their
-//! consecutive failures, in equal parts, reach the check's threshold.
+//! because a success lets real calls probe at once. A service is unhealthy when all its pingers fail, and each has
+//! contributed at least an equal part of the consecutive failures that the check's threshold requires.
 //!
-//! A host that cannot start a check withdraws its mark, so to its peers it is a host without that check, and the next in
-//! the ranking takes over. It retries once an interval, and publishes the mark again when a ping starts.
+//! A host announces each of its checks with a [`Mark`]. If it cannot start a check, it withdraws the mark. To its peers
+//! it is then a host without that check, and the next in the ranking takes over. It retries once an interval, and
+//! publishes the mark again when a ping starts.
 //!
 //! `apply` passes the verdict to the registry, and `registry/health_checks` decides the effect on calls.
 
@@ -50,7 +51,7 @@ pub struct CheckPlan {
 /// One host's ping results for a failing service.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Pings {
-    /// How many have failed in a row; 0 after a good one.
+    /// The number of consecutive failed pings; 0 after a successful one.
     pub failed: u32,
     pub needed: u32,
     pub interval: Duration,
@@ -68,6 +69,7 @@ struct CheckState {
     next: MonoTime,
     /// Whether other hosts were the pingers at the last ranking.
     was_others: bool,
+    /// Whether a ping is in flight.
     is_out: bool,
     /// Whether the last ping could not start on this host.
     is_withdrawn: bool,
@@ -85,7 +87,7 @@ impl Checks {
         self.checked.remove(service);
     }
 
-    /// Checks these services from now on, the new ones after `settled`, when peers are known.
+    /// Replaces the set of checked services. New checks start after `settled`, the time by which the peers are known.
     pub fn plan(&mut self, plans: BTreeMap<ServiceName, CheckPlan>, settled: MonoTime, rng: &mut dyn Rng) {
         self.checked.retain(|service, _| plans.contains_key(service));
         for (service, plan) in plans {
@@ -136,7 +138,7 @@ impl Checks {
         pinged
     }
 
-    /// A ping was not made after all.
+    /// Records that a ping that was due was not sent.
     pub fn not_made(&mut self, service: &ServiceName) {
         if let Some(checked) = self.checked.get_mut(service) {
             checked.is_out = false;
@@ -285,14 +287,14 @@ const PINGERS: usize = 2;
 /// quarters of an interval.
 const LOOKS: u32 = 4;
 
-/// Two of a thousand services share a mark once in 30 clusters; one of them is then pinged by one host where another lacks its
-/// check.
+/// The size of a mark. With a thousand services, two share a mark in about one of 30 clusters. A host that checks only
+/// one of the two may then be ranked as a pinger of the other, which leaves that service with a single pinger.
 pub const MARK_BITS: u32 = 24;
 
 /// The highest `unhealthy_after`: more than half an hour of pings at the usual interval.
 pub const NEEDED_MAX: u32 = 100;
 
-/// Most services that a host checks: the list of their marks has to be gossiped.
+/// The most services that a host can check. It is limited because the list of their marks is gossiped.
 pub const CHECKS_MAX: usize = 2_000;
 
 #[cfg(test)]

@@ -36,19 +36,19 @@ pub struct FailureDigest {
     pub state: StateKind,
     /// How long it had been in that state when the digest was made.
     pub age: Duration,
-    /// Calls in the window of its own breaker. An opening has no window: there these are the calls of the longest span
-    /// that `spans` leaves out, such as probes. No release judges by them.
+    /// Calls in the window of the host's own breaker. A cluster trip has no window. During one, these are the calls of
+    /// the longest span that `spans` leaves out, such as probes. No release decides by them.
     pub total: u64,
-    /// Failed ones of these, less those that were the host's own fault.
+    /// The failed calls among `total`, except those that were the host's own fault.
     pub failed: u64,
     pub flags: Flags,
-    /// The host's own calls in the seven trailing spans. Nested: a longer span has at least as many of both.
+    /// The host's own calls in the seven trailing spans. A longer span has at least as many calls and failures.
     pub spans: Spans,
-    /// The opening it is in, or has lately left by closing.
+    /// The cluster trip that the host takes part in, or has recently left by closing.
     pub participation: Option<Participation>,
-    /// Acquires per 1,000 s, counted while calls may be refused.
+    /// Acquires per 1,000 s, counted while calls may be rejected.
     pub demand: u32,
-    /// Its ramp, if it is ramping.
+    /// The host's ramp, if it is ramping.
     pub ramp: Option<Box<RampStatus>>,
 }
 
@@ -63,57 +63,58 @@ pub struct RampStatus {
     pub baseline: Duration,
 }
 
-/// Further facts about a host and a service. Only `standing` counts as a vote for a trip.
+/// Further facts about a host and a service. Only `tripped` counts as a vote for a trip.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Flags {
-    /// Its own breaker is Open, by the service's failures.
+    /// The host's own breaker is Open because of the service's failures.
     pub tripped: bool,
     /// The host is an outlier, so its evidence is excluded.
     pub outlier: bool,
     /// The host hears fewer than half of the others.
     pub isolated: bool,
-    /// The host joins nothing: it only testifies.
+    /// The host only reports its evidence, and joins no cluster trip.
     pub advisory: bool,
     /// A client on the host asked for the service in the last ten seconds.
     pub wanted: bool,
-    /// The host refuses calls, and the service has asked it to wait.
+    /// The host rejects calls, and the service has asked it to wait.
     pub waiting: bool,
-    /// The host limits its calls, because its own are overdue.
+    /// The host limits new calls, because its own calls in flight are overdue.
     pub overdue: bool,
-    /// The host has entered a ramp without a trip, and the overload lasts. In Closed, it sees a queue that may be its own.
+    /// The host has entered a ramp without a trip, and the overload continues. In Closed, the flag means that the host
+    /// sees a queue, which may be its own.
     pub overloaded: bool,
     /// The host's failures are quick, and its successes have not stopped for long.
     pub tolerating: bool,
-    /// The service has just cleared the calls of a freeze at its usual speed. Never set beside `tolerating`.
+    /// The service has just answered the calls of a freeze at its usual speed. Never set together with `tolerating`.
     pub thawed: bool,
 }
 
-/// A host's stay in an opening.
+/// A host's participation in a cluster trip.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Participation {
     pub number: u64,
     pub phase: Phase,
-    /// How long it had been in that phase when the digest was made.
+    /// How long the host had been in that phase when the digest was made.
     pub age: Duration,
-    /// What it knows of the probes of this opening.
+    /// What the host knows of this cluster trip's probes.
     pub probes: Probes,
 }
 
-/// How far a stay in an opening has come.
+/// The phase of a host's participation in a cluster trip.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Phase {
-    /// Calls are refused.
+    /// Calls are rejected.
     Open,
-    /// Claimed probes go.
+    /// Calls are rejected, except for the probes that the host has claimed.
     HalfOpen,
-    /// It was left by closing; still reported for a while, so that others can count its probes.
+    /// The host has left the trip by closing. This is reported for a while, so that peers can count its probes.
     Closed,
 }
 
 /// A host's report on itself.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct HostStatus {
-    /// The failure domain it is in.
+    /// The host's failure domain.
     pub zone: Option<Arc<str>>,
     /// How often it calls its busiest services, in calls per 1,000 seconds, coarse; at most [`RATES_MAX`].
     pub rates: Vec<(ServiceName, u32)>,
@@ -123,7 +124,7 @@ pub struct HostStatus {
     pub isolated: bool,
 }
 
-/// What membership says of a peer.
+/// A peer as the membership protocol sees it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HostView {
     pub host: HostId,
@@ -134,7 +135,7 @@ pub struct HostView {
     pub liveness: Liveness,
 }
 
-/// Whether a peer is heard.
+/// Whether messages from a peer arrive.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Liveness {
     /// A message from it was processed recently.
@@ -152,9 +153,10 @@ pub struct Alert {
     pub digest: FailureDigest,
 }
 
+/// The priority of an alert, which decides whether and to whom it is sent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Urgency {
-    /// An opening is always sent. A probe's claim or result is sent while the budget lasts.
+    /// A cluster trip, which is always sent, or a probe's claim or result, which is sent while the budget lasts.
     Trip,
     /// A second consecutive failure: sent while the budget lasts.
     Failing,
@@ -165,7 +167,7 @@ pub enum Urgency {
 }
 
 impl Participation {
-    /// Whether calls are refused or probed because of it: it has not been closed.
+    /// Whether the host is still in the trip, and so rejects calls or probes.
     pub fn is_in(&self) -> bool {
         self.phase != Phase::Closed
     }
@@ -189,7 +191,7 @@ impl FailureDigest {
         participations && before.age <= self.age && *before == aged
     }
 
-    /// Returns the spans to show. In an opening, the longest also has the calls that are not judged.
+    /// Returns the spans to display. In a cluster trip, the longest also includes the calls that no decision uses.
     pub fn shown_spans(&self) -> Spans {
         let mut spans = self.spans;
         if self.participation.is_some_and(|participation| participation.is_in()) {
@@ -220,5 +222,5 @@ impl FailureDigest {
 /// The incarnation of a host that is known only by name. It matches any incarnation.
 pub const ANY_LIFE: u64 = 0;
 
-/// Most rates that a host publishes: they must fit in 1.5 KB.
+/// The maximum number of rates that a host publishes. They must fit in 1.5 KB.
 pub const RATES_MAX: usize = 200;

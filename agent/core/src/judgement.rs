@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-/// What a judgement rests on: the pooled calls of one span, against what would trip.
+/// Whether the combined calls of all hosts in one span cause a trip, with the counts and their thresholds.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Judgement {
     pub trips: bool,
@@ -17,8 +17,9 @@ pub struct Judgement {
     /// Failing hosts whose own breaker is Open.
     pub tripped_hosts: u32,
     pub hosts_needed: u32,
-    /// Callers heard, ourselves included.
+    /// The hosts that call the service and are reachable, including this one.
     pub callers: u32,
+    /// Whether this host's own calls succeed.
     pub first_hand_good: bool,
 }
 

@@ -9,15 +9,16 @@
 //! 3. `recovery` has the shared probes and the ramp. `backlog` judges calls in flight. `breaker` is the state machine of
 //!    one service.
 //! 4. `digest` is what hosts send each other, and `members` describes the peers. `rate_limit` divides a limit among
-//!    them. `services` stores all tracked services, with their permits and openings.
-//! 5. `cluster` pools the reports of peers, and decides when a service enters or leaves an opening.
+//!    them. `services` stores all tracked services, with their permits and cluster trips.
+//! 5. `cluster` pools the reports of peers, and decides when a service enters or leaves a cluster trip.
 //! 6. `admission` decides each call. `registry` is the entry point: it routes calls, reports, gossip and time to all
 //!    of the above.
 //! 7. The features build on these: `proxy`, `checks` (health checks), `warnings` (unusual latency or failures), `drill`
 //!    (injected faults), `outage` (incidents and their cost), `instances` (their weights) and `keys` (key rotation).
 //!
-//! **Invariant:** nothing here imports anything but the standard library, `rand_core` and `thiserror`: no async, no clock,
-//! no entropy, no logging, no I/O, no hash map that anything iterates. A test in `tests/` reads the files to make sure.
+//! **Invariant:** nothing here imports anything but the standard library, `rand_core` and `thiserror`: no async, no
+//! clock, no entropy, no logging, no I/O, no hash map that anything iterates. A test in `tests/` reads the files to
+//! make sure.
 
 pub mod admission;
 pub mod backlog;

@@ -1,7 +1,7 @@
 //! The switches of the internal rules.
 //!
-//! All are on in every real agent, and no configuration can change that. A scenario or a test switches each one off, and
-//! must then see the damage. `agent/docs/rules.md` lists them.
+//! All are on in every real agent, and no configuration can change that. For each rule, a scenario or a test turns its
+//! switch off, and must then get a worse result. `agent/docs/rules.md` lists them.
 
 macro_rules! switches {
     ($($(#[$meaning:meta])* $name:ident,)*) => {
@@ -26,29 +26,29 @@ macro_rules! switches {
 }
 
 switches! {
-    /// An opening needs a quorum of failing hosts.
+    /// A cluster trip needs a quorum of failing hosts.
     quorum,
-    /// Failures must pass the threshold by a margin that grows with the root of the calls.
+    /// Failures must exceed the threshold by a margin that grows with the square root of the number of calls.
     margin,
-    /// A heard caller that is silent counts as good calls.
+    /// If a reachable peer reports fewer calls than its usual rate implies, the missing ones count as successes.
     silence,
-    /// A host whose own calls go well joins nothing.
+    /// A host whose own calls succeed does not join a cluster trip.
     first_hand,
-    /// A host that fails where others do not is excluded.
+    /// The evidence of a host whose calls fail while those of its peers succeed is excluded.
     sick_host,
-    /// A host adopts the opening that enough peers are in.
+    /// A host adopts a cluster trip that enough peers take part in.
     adoption,
-    /// A number once left is not entered again.
+    /// A host does not rejoin a cluster trip that it has left, or that a peer has already closed.
     reentry,
     /// Alerts are pushed at once, without waiting for a gossip round.
     alerts,
-    /// Probes are a budget of the whole cluster, claimed one by one.
+    /// The hosts share one budget of probes, and claim each probe from it.
     probe_budget,
     /// While probes end without a verdict, more calls are admitted at once.
     fresh_evidence,
-    /// Each host of an opening gets probes, and leaves if they succeed.
+    /// Each host in a cluster trip gets probes of its own, and leaves the trip if they succeed.
     own_probes,
-    /// A call that takes too long counts before it ends.
+    /// A ramp counts the delay of a call that takes too long before that call ends.
     early_signal,
     /// A ramp limits the calls in flight in proportion to its level.
     outstanding,
@@ -56,27 +56,27 @@ switches! {
     scheduled_experiment,
     /// A ramp accepts a latency that half of the peers have accepted.
     peer_latency,
-    /// A ramp disregards quick errors that began without load.
+    /// A ramp disregards quick errors that began before it put any load on the service.
     unrelated_errors,
     /// Throttling is tolerated if sending less does not reduce it.
     quota_test,
     /// A ramp's limits follow the completed calls, and not the demand.
     reference,
-    /// A request whose call has succeeded may make its later ones.
+    /// Once a call of a request has succeeded, that request's later calls are allowed during a recovery.
     requests,
     /// In an overload, calls that begin together are decided together.
     bursts,
-    /// An overload first empties the old queue.
+    /// A ramp that starts because of an overload first lets the existing queue drain.
     drain,
-    /// A ramp does not take permits that are returned unused for a queue.
+    /// A ramp does not mistake permits that are returned late and unused for a queue.
     late_returns,
     /// A ramp starts higher if its probes were as fast as usual.
     warm_start,
-    /// A freeze that ends at the usual speed needs no ramp.
+    /// A frozen service that resumes at its usual speed needs no ramp.
     thaw,
     /// A ramp that has overloaded the service lowers the limits of the next one.
     failed_ramps,
-    /// A peer's success earns a probe after a local trip.
+    /// After a local trip, a peer's successful call allows an early probe.
     peer_probes,
     /// A growing queue starts a ramp without a trip.
     queues,
@@ -84,17 +84,17 @@ switches! {
     shared_overload,
     /// A delay on all services of one host is attributed to the caller.
     own_delay,
-    /// Calls are not late by the time that their library says it has lost itself.
+    /// The scheduling delay that a library reports for its own process is not counted against the service.
     caller_lag,
-    /// Overdue calls limit new ones, although the service answers others.
+    /// Overdue calls limit new ones, even while the service answers other calls.
     piles,
-    /// The share of the first calls that stay open is usual.
+    /// The share of a service's first calls that stay open is taken as its usual share of long polls.
     long_polls,
-    /// Calls wait before overdue ones reject them.
+    /// Where overdue calls would cause a rejection, a new call first waits.
     pool_wait,
     /// A hang that returns is noticed sooner.
     relapse,
-    /// A quorum of peers with overdue calls limits a host without answers.
+    /// A host that gets no answers limits its calls if a quorum of peers has overdue calls.
     overdue_peers,
     /// A peer's recovery from a hang allows a trial at once.
     early_trial,
@@ -102,15 +102,15 @@ switches! {
     unfinished_trials,
     /// A failed probe is followed by two rejections.
     probe_spacing,
-    /// Failures of parallel calls earn an early probe.
+    /// Failures of parallel calls allow an early probe.
     parallel_probes,
     /// Jobs slow down after failures, stops and throttling.
     job_pace,
-    /// Waiting calls leave permits to users and to older queues.
+    /// Waiting calls give way to users' calls, and to queues that have waited longer.
     turns,
     /// A run of calls that are abandoned early shows a hang.
     abandoned_runs,
-    /// So do calls that are abandoned at the usual latency, while none is answered.
+    /// Calls that are abandoned at about the usual latency show a hang if no call is answered meanwhile.
     abandoned_silence,
     /// The calls of a process that exits for its own reasons do not count.
     exits,
@@ -122,9 +122,9 @@ switches! {
     overtaken,
     /// An error that may wrap a rejection does not fail a probe.
     wrapped_rejections,
-    /// A lost connection lets the next call probe at once.
+    /// A probe that fails on a lost connection lets the next call probe at once.
     dead_connections,
-    /// So does a quick error of a service that may work in part.
+    /// A probe that fails quickly lets the next call probe at once, if the service may work in part.
     partial_probes,
     /// The timeouts of a hang that is over do not count.
     past_hangs,

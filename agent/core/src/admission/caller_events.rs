@@ -1,4 +1,5 @@
-//! Tells a caller's own events from the service's failures. Each is excused only while the service answers other calls.
+//! Distinguishes the service's failures from events that the caller has caused: an exhausted connection pool, an exit,
+//! a short deadline or an abandoned call. Such an event is excused only while the service answers other calls.
 
 use std::time::Duration;
 
@@ -41,8 +42,8 @@ impl Service {
 
 impl Services {
     /// Whether a call timed out far sooner than the service usually answers, as when it inherits a deadline that has
-    /// nearly passed. A short limit on connecting looks the same, so it counts once the successes of this name have
-    /// stopped, unless its callers are [known](crate::calls::short_deadlines) to have such deadlines.
+    /// nearly passed. A short connect timeout looks the same. So the timeout counts as a failure once the service's
+    /// successes have stopped, unless its callers are [known](crate::calls::short_deadlines) to have such deadlines.
     #[cold]
     pub(super) fn is_premature_timeout(&self, now: MonoTime, called: &Service, call: &Call) -> bool {
         let success_gap = called.breaker.success_gap().max(ANSWER_GAP_MIN);
@@ -52,7 +53,7 @@ impl Services {
                 || called.answer_times.has_short_deadlines(now))
     }
 
-    /// Records a call that has not succeeded, as it counts.
+    /// Updates the service's record of short deadlines with an unsuccessful call, after discounts were applied to it.
     #[cold]
     pub(crate) fn follow_short_deadlines(&mut self, now: MonoTime, slot: SlotId, call: &Call) {
         let is_short = call.outcome == Outcome::Timeout && self.is_short_timeout(self.at(slot), call);
@@ -68,7 +69,8 @@ impl Services {
     }
 
     fn is_short_timeout(&self, called: &Service, call: &Call) -> bool {
-        // A slowdown must not excuse the timeouts that it causes, nor a slow start those of a service that is quick now.
+        // Use the lower of the baseline's median and the recent one. Otherwise a slowdown would excuse the timeouts
+        // that it causes, and a slow start would excuse those of a service that is fast now.
         let medians = [self.usual_latency(called).map(|usual| usual.median), called.answer_times.median()];
         let (Some(waited), Some(median)) = (call.duration, medians.into_iter().flatten().min()) else { return false };
         median >= MEDIAN_MIN
@@ -101,7 +103,8 @@ impl Path {
         }
     }
 
-    /// Adds abandoned calls to the silence and the run of every level, if they waited long enough for each.
+    /// Records abandoned calls in each level's two [hang detectors](crate::calls::abandonments), if they waited long
+    /// enough for that detector. `out` is their time in flight, which is used if they have no duration.
     #[inline]
     pub fn record_abandoned(self, services: &mut Services, now: MonoTime, call: &Call, out: Duration, calls: u32) {
         let (waited, usual) = (call.duration.unwrap_or(out), &services.at(self.slots()[0]).answer_times);
@@ -132,7 +135,7 @@ impl Path {
 const ANSWER_GAP_MIN: Duration = Duration::from_secs(1);
 const ANSWER_GAP_MAX: Duration = Duration::from_secs(5);
 
-/// Scheduling alone halves or doubles a shorter latency.
+/// Shorter latencies are not compared, because scheduling alone can halve or double them.
 const MEDIAN_MIN: Duration = Duration::from_millis(5);
 
 /// Clients report a success within this time.

@@ -52,7 +52,7 @@ pub(crate) fn take_slot(services: &mut Services, called: SlotId, class: WaitClas
     }
 }
 
-/// Releases that count.
+/// Reverses [`take_slot`] when the call ends.
 pub(crate) fn free_slot(services: &mut Services, called: SlotId, class: WaitClass) {
     services.at_mut(called).in_flight -= 1;
     for slot in services.path(called).slots() {

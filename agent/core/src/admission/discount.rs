@@ -15,12 +15,13 @@ use crate::services::users::Caller;
 use crate::services::{Path, Service, Services};
 use crate::time::MonoTime;
 
-/// In the order of their checks, some of which change state.
+/// A reason why a failure does not count in full. The variants are in the order of their checks, some of which change
+/// state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Discount {
     /// The caller exited while the service was answering its other calls.
     Exit,
-    /// The caller gave up, or its deadline passed, before its wait showed a hang.
+    /// The caller gave up, or its deadline passed, before it had waited long enough to show a hang.
     Impatience,
     /// The caller's own connection pool was exhausted, although the service answers.
     PoolTimeout,
@@ -36,15 +37,16 @@ pub enum Discount {
     Instance,
 }
 
+/// How a discounted call is counted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Effect {
-    /// The call counts nowhere.
+    /// The call is not counted at all.
     Cancelled,
-    /// It counts in this host's rates, but neither as a consecutive failure nor towards a cluster-wide trip.
+    /// The call counts in this host's rates, but neither as a consecutive failure nor towards a cluster-wide trip.
     Unordered,
-    /// It counts only in the totals and the views.
+    /// The call counts only in the totals and the views.
     Withheld,
-    /// The same, and the next call takes its place as a probe or in a ramp.
+    /// Like `Withheld`, and its permit is returned, so that the next call replaces it as a probe or in a ramp.
     Returned,
 }
 
@@ -58,12 +60,13 @@ impl Discount {
         }
     }
 
-    /// For a call that `began` on a connection that has closed, and whose caller last `succeeded` then.
+    /// Returns the discount for a call whose client has disconnected. The call started at `began`, and `succeeded` is
+    /// the time of that client's latest success.
     pub fn of_exit(service: &Service, now: MonoTime, began: MonoTime, succeeded: Option<MonoTime>) -> Option<Self> {
         (service.breaker.switches.exits && service.excuses_exit(now, began, succeeded)).then_some(Self::Exit)
     }
 
-    /// For a failure after this wait.
+    /// Returns the discount for a timeout or an error that came after `waited`.
     pub(crate) fn of_wait(
         service: &Service,
         now: MonoTime,
@@ -77,7 +80,7 @@ impl Discount {
         .then_some(Self::Overtaken)
     }
 
-    /// For a call on a path that is not closed.
+    /// Returns the discount for a call on a path with a breaker that is not closed.
     pub(crate) fn of_recovery(
         services: &mut Services,
         now: MonoTime,
@@ -96,7 +99,8 @@ impl Discount {
         pass_turn(services, now, probe, permit, call).then_some(Self::Remnant)
     }
 
-    /// For a call that `began` then. A proxy's calls hang on the level above their instance.
+    /// Returns the discount for a call that started at `began`, if it was stuck in a hang that is over. For a proxy's
+    /// calls, hangs are tracked on the level above their instance.
     #[inline]
     pub(crate) fn of_hang(
         services: &Services,
@@ -114,7 +118,8 @@ impl Discount {
         .then_some(Self::PastHang)
     }
 
-    /// For as many of these calls as were announced as failures of an instance.
+    /// Returns the discount and the number of these calls that it covers: as many as were announced as failures of an
+    /// instance.
     #[inline]
     pub(crate) fn of_instance(service: &mut Service, now: MonoTime, call: &Call, calls: u32) -> Option<(Self, u32)> {
         let (expected, until) = service.instance_failures;
@@ -132,7 +137,7 @@ impl Discount {
 }
 
 impl Services {
-    /// Returns a call to this name as it counts. The service need not be tracked.
+    /// Returns a call to `name` as it is counted, after discounts. The service need not be tracked.
     pub fn interpret<'c>(&self, now: MonoTime, name: &str, call: &'c Call, out: Duration) -> Cow<'c, Call> {
         match self.find(name) {
             Some(slot) => interpret(self, now, self.path(slot), call, out),
@@ -146,7 +151,8 @@ impl Services {
     }
 }
 
-/// Returns a call as it counts. Without a discount, an abandoned one has timed out. `out` replaces its missing duration.
+/// Returns a call as it is counted, after discounts. An abandoned call without a discount counts as a timeout. If it
+/// has no duration, its time in flight, `out`, is used.
 #[inline]
 pub(crate) fn interpret<'c>(
     services: &Services,
@@ -169,7 +175,7 @@ pub(crate) fn interpret<'c>(
         }
         Outcome::Timeout if called.is_excused_pool_timeout(now, reported) => Some(Discount::PoolTimeout),
         Outcome::Timeout if services.is_premature_timeout(now, called, reported) => {
-            // The kind tells it from other calls that count as cancelled.
+            // The kind distinguishes this call from others that count as cancelled.
             call.to_mut().kind = Some(Kind::timeout());
             Some(Discount::Impatience)
         }
@@ -191,7 +197,7 @@ fn is_closed_and_limited(service: &Service) -> bool {
     service.may_limit() && service.state() == StateKind::Closed
 }
 
-/// Whether a call failed opaquely while a probe budget or a ramp was rejecting others.
+/// Whether a call failed without a known cause while a probe budget or a ramp was rejecting other calls.
 fn may_be_rejection(services: &mut Services, now: MonoTime, probe: u64, permit: &Permit, call: &Call) -> bool {
     let path = services.path(permit.service);
     let levels = || path.slots().iter().map(|slot| services.at(*slot));

@@ -9,13 +9,13 @@ use crate::name::SEGMENTS_MAX;
 use crate::policy::Rate;
 use crate::services::{Path, PermitPurpose, Service, Services};
 
-/// A row of the table below.
+/// How the refusals of one limit are enforced. The constants below have the value for each limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Enforcement {
     partial: Partial,
-    /// Whether `adaptive_concurrency: off` lifts it.
+    /// Whether `adaptive_concurrency: off` lifts the limit.
     is_adaptive: bool,
-    /// Whether a call that it would have refused counts as one that enforcing would reject. A delay does not.
+    /// Whether a refusal by this limit counts as a call that full enforcement would reject. A delay does not.
     rejects: bool,
 }
 
@@ -29,24 +29,25 @@ pub const DELAY: Enforcement = Enforcement { partial: Partial::All, is_adaptive:
 /// Libraries apply the worker reserve, by the policy of the called name.
 pub const RESERVE: Enforcement = Enforcement { partial: Partial::All, is_adaptive: true, rejects: true };
 
-/// The refusals that a partial `enforce` applies.
+/// Which refusals are enforced while `enforce` is between 0 and 100 %.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Partial {
-    /// That share, unless the client has already applied it.
+    /// The share that `enforce` gives, unless the client has already applied that share.
     Published,
-    /// That share, of the calls that no other refusal has spared.
+    /// The share that `enforce` gives, except for calls that were already allowed despite another refusal.
     Share,
-    /// All, because the limit is exact, or protects the application and not the service.
+    /// All refusals, because the limit is exact, or protects the application and not the service.
     All,
 }
 
 /// The refusals of one call.
 #[derive(Clone, Copy, Default)]
 pub(super) struct Refusals {
-    /// Whether a fully enforced policy would reject it.
+    /// Whether a fully enforced policy would reject the call.
     pub(super) would_reject: bool,
-    /// By level: whether its state refuses, and the refusals that count towards its enforced share.
+    /// For each level: whether its state refuses the call.
     pub(super) refusing_states: [bool; SEGMENTS_MAX],
+    /// For each level: the number of refusals that count towards its enforced share.
     pub(super) draws: [u8; SEGMENTS_MAX],
 }
 
@@ -61,7 +62,8 @@ impl Enforcement {
         self.share(services, path, level) > Some(Rate::percent(0))
     }
 
-    /// What a permit still enforces at this share.
+    /// Returns `purpose` if this limit is still enforced with `enforce` at `share`. Otherwise a permit only tracks the
+    /// call.
     pub(super) fn purpose(self, service: &Service, share: Rate, purpose: PermitPurpose) -> PermitPurpose {
         let is_enforced = match self.partial {
             Partial::Published => share == Rate::ALL,

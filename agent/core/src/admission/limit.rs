@@ -1,4 +1,4 @@
-//! What each limit provides.
+//! The trait that every limit on calls implements.
 
 use super::enforcement::{Enforcement, Refusals};
 use super::request::{Host, Request};

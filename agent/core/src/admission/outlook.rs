@@ -2,8 +2,8 @@
 //!
 //! Clients decide by it without asking the agent. It covers the whole path: the share is the product of all levels'
 //! shares, counting only enforced refusals. If few calls are admitted or each must be tracked, only the agent can
-//! decide, so a call needs a permit. An expired Open needs one too, because the next acquire begins HalfOpen.
-//! Between probes the share is zero, so that clients refuse calls without asking.
+//! decide, so a call needs a permit. An expired Open needs one too, because the next acquire begins HalfOpen. Between
+//! probes the share is zero, so that clients reject calls without asking.
 
 use std::time::Duration;
 
@@ -29,7 +29,7 @@ pub struct Outlook {
     pub enforced: Rate,
     /// The service that is in that state.
     pub by: ServiceName,
-    /// When refused calls may be tried again, if known.
+    /// When rejected calls may be tried again, if known.
     pub until: Option<MonoTime>,
     /// The service's serial number, unique in this incarnation.
     pub serial: u32,
@@ -68,7 +68,8 @@ impl Services {
         self.combine(now, self.find(service)?, |service, enforce| service.level(now, enforce))
     }
 
-    /// Whether the page allows no call to a service without a permit now. An outcome without one is then late.
+    /// Whether the shared page currently allows no call to a service without a permit. An outcome that is reported
+    /// without one is then from an earlier call.
     pub fn is_interrupted(&self, now: MonoTime, service: &str) -> bool {
         let Some(slot) = self.find(service) else { return false };
         let is_closed = self.path(slot).slots().iter().all(|slot| self.at(*slot).state() == StateKind::Closed);
@@ -81,7 +82,7 @@ impl Services {
         self.find(service).is_some_and(|slot| self.path(slot).slots().iter().all(|slot| is_closed(self.at(*slot))))
     }
 
-    /// Returns whether the service at `slot` may refuse calls by its own state or limit.
+    /// Returns whether the service at `slot` may reject calls by its own state or limit.
     pub fn is_restricted(&self, slot: SlotId) -> bool {
         let level = self.get(slot).and_then(|service| service.decided);
         level.is_some_and(|level| level.share < Rate::ALL || level.purpose != PermitPurpose::Tracking)
@@ -129,7 +130,7 @@ impl Services {
 }
 
 impl Service {
-    /// What this service lets through, if `enforce` of its refusals are enforced.
+    /// Returns what this service alone allows, if the share `enforce` of its refusals is enforced.
     fn level(&self, now: MonoTime, enforce: Rate) -> Level {
         let (state, until) = (self.state(), self.breaker.state().open_until());
         let share = state::share_and_permit(self, now).0.rest().times(enforce).rest();
@@ -148,7 +149,7 @@ impl Service {
         }
     }
 
-    /// The level for clients that read the page: they also refuse calls between probes.
+    /// Like `level`, for clients that read the shared page. These also reject calls between probes.
     pub fn page_level(&self, now: MonoTime, enforce: Rate) -> Level {
         let level = self.level(now, enforce);
         match self.probe_wait.filter(|_| !self.goes_on_for_some()) {
@@ -156,7 +157,8 @@ impl Service {
             None if level.purpose == PermitPurpose::Probe && self.round.must_all_ask() => {
                 Level { purpose: PermitPurpose::Limit, ..level }
             }
-            // Only the agent can keep a request's calls together, and order the processes.
+            // Only the agent can decide a request's calls together and set the order among processes, so clients must
+            // ask it for every call.
             None if enforce == Rate::ALL && self.breaker.ramp().is_some_and(Ramp::is_adaptive) => {
                 Level { share: Rate::ALL, ..level }
             }

@@ -48,7 +48,8 @@ impl Limit for Overdue {
     }
 }
 
-/// Returns the answer to a call that must wait and ask again. It precedes all limits, or each attempt would count as demand.
+/// Returns the answer to a call that must wait and ask again. This is checked before all limits, because each attempt
+/// would otherwise count as demand.
 #[inline]
 pub(crate) fn wait(host: Host<'_>, request: &Request) -> Option<Rejected> {
     let (service, refusal) = request.path.slots().iter().enumerate().find_map(|(level, slot)| {
@@ -59,5 +60,6 @@ pub(crate) fn wait(host: Host<'_>, request: &Request) -> Option<Rejected> {
     (refusal.reason == Reason::PoolWait).then(|| Rejected { service: service.name.clone(), refusal })
 }
 
-/// The longest retry time while calls are overdue. The next trial may be minutes away, but they can end at any moment.
+/// The longest retry time while calls are overdue. The next trial may be minutes away, but the overdue calls can end at
+/// any moment.
 const RETRY_MAX: Duration = Duration::from_secs(1);

@@ -1,4 +1,4 @@
-//! What a limit may read: the call, and the state of the host.
+//! The inputs of a limit: the call that asks for a permit, and the state of the host.
 
 use crate::backlog::CallSource;
 use crate::calls::progress::Progress;
@@ -17,14 +17,14 @@ pub(crate) struct Request {
     pub(crate) now: MonoTime,
     pub(crate) caller: Caller,
     pub(crate) path: Path,
-    /// The lowest level on which it borrows the slot of its outer guard.
+    /// The lowest level on which the call shares the concurrency slot of its outer guard, and needs none of its own.
     pub(crate) borrows_from: Option<usize>,
     pub(crate) source: CallSource,
-    /// Whether the client has already selected it by the published share.
+    /// Whether the client has already applied the published share, and selected this call.
     pub(crate) is_picked: bool,
     /// Whether a rejection would reach the caller.
     pub(crate) needs_answer_now: bool,
-    /// Whether the permit table has room for it.
+    /// Whether the permit table has room for the call.
     pub(crate) has_room: bool,
 }
 
@@ -35,7 +35,8 @@ impl Request {
         Self { now, caller, path, borrows_from: None, source, is_picked: false, needs_answer_now: true, has_room }
     }
 
-    /// Whether `service`, which is this level of the path, lets the call's request finish.
+    /// Whether `service`, which is this level of the path, allows the call because an earlier call of the same request
+    /// has succeeded.
     #[inline]
     pub(crate) fn continues(&self, level: usize, service: &Service) -> bool {
         let Progress { levels, ago } = self.source.progress;

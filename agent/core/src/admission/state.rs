@@ -1,4 +1,5 @@
-//! The state of the breaker: trips, overrides, the turns of probes, the ramp, and a full permit table.
+//! The limit that the breaker's state imposes: trips, overrides, the turns of probes, the ramp, and a full permit
+//! table.
 //!
 //! The registry takes the grants, because they can change the state and alert peers.
 
@@ -47,8 +48,8 @@ impl Limit for State {
     }
 }
 
-/// Checks the breaker and, in an opening, the probe order. When permits run out, only states that need none admit a
-/// call.
+/// Checks the breaker and, in a cluster trip, whose turn it is to probe. When the permit table is full, only states
+/// that need no permit admit a call.
 pub(crate) fn admits(
     cluster: &Cluster,
     service: &Service,

@@ -1,4 +1,4 @@
-//! Makes a call leave its permit to another, in the order of `services/waiters.rs`.
+//! Delays a call so that another waiting call gets the next permit. `services/waiters.rs` defines their order.
 
 use super::enforcement::{Enforcement, TURN};
 use super::limit::Limit;

@@ -1,7 +1,8 @@
-//! When a caller was last known to run, and how fast it calls.
+//! Tracks when a caller was last known to be running, and its rate of calls.
 //!
 //! The calls of a paused process grow old although the service has answered them. So their ages count only up to the
-//! caller's latest message, and after a gap it first gets time to report them.
+//! caller's latest message. After a gap in its messages, the caller first gets time to report the calls that have
+//! ended.
 
 use std::time::Duration;
 

@@ -9,11 +9,11 @@ use crate::time::MonoTime;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Ages {
-    /// The oldest first. None is empty.
+    /// The oldest comes first. No cohort is empty.
     cohorts: Vec<Cohort>,
     /// The number of leading cohorts that are overdue.
     overdue_len: usize,
-    /// All calls so far.
+    /// The number of calls that have begun so far.
     pub(super) begun: u64,
 }
 
@@ -118,10 +118,10 @@ pub(super) fn since(cohorts: &[Cohort], then: MonoTime) -> &[Cohort] {
 /// Clients report about this often.
 const RESOLUTION: Duration = Duration::from_millis(10);
 
-/// Enough for ages between 10 ms and an hour to be within a tenth.
+/// Enough cohorts to estimate ages between 10 ms and an hour to within a tenth.
 const COHORTS_MAX: usize = 255;
 
-/// The room that stays when no call is in flight. The rest was needed for a hang or a burst.
+/// The capacity that is kept when no call is in flight. More is needed only in a hang or a burst.
 const IDLE_CAPACITY: usize = 16;
 
 #[cfg(test)]

@@ -1,9 +1,9 @@
-//! How much of its calls' time a caller that is short of CPU may have lost by itself.
+//! Estimates how much of a call's duration is the caller's own delay, when the caller is short of CPU.
 //!
-//! Its library reports each time that its own scheduler was late. A call needs many turns of that scheduler, so it can
-//! take many such delays even if the service answers at once. The *allowance* is taken off the ages of its calls. While
-//! it lasts, no latency shows a queue at the service: many threads that share little CPU time take far longer than
-//! their scheduler's delays.
+//! The caller's library reports each time that its own scheduler was late. A call needs many turns of that scheduler,
+//! so it can suffer many such delays even if the service answers at once. The estimate, called the *allowance*, is
+//! subtracted from the ages of the calls. While there is an allowance, no latency is taken as evidence of a queue at
+//! the service: many threads that share little CPU time take far longer than their scheduler's delays.
 //!
 //! Delays add to the allowance, and time uses it up. So it grows only while the caller is late for over a third of the
 //! time, and a single pause has little effect. It has a bound in proportion to the longest recent delay. A hang leaves
@@ -30,7 +30,7 @@ impl Lag {
         if now < self.calm_at { self.until.since(now) } else { Duration::ZERO }
     }
 
-    /// Follows the most delayed process.
+    /// Replaces this lag with `other` if that is from the same process, or from a more delayed one.
     #[inline]
     pub(super) fn merge(&mut self, now: MonoTime, other: Self) {
         if other.process.is_some() && (other.process == self.process || other.allowance(now) > self.allowance(now)) {
@@ -43,13 +43,13 @@ impl Lag {
 #[derive(Clone, Copy, Debug)]
 pub struct Delays {
     lag: Lag,
-    /// The longest in the previous period with a delay, and in the current one.
+    /// The longest delay in the previous period with a delay, and in the current one.
     longest: [Duration; 2],
     period_ends: MonoTime,
 }
 
 impl Delays {
-    /// `process` tells it from the other callers of a service.
+    /// `process` distinguishes this process from the other callers of a service.
     #[must_use]
     pub fn new(process: u64) -> Self {
         let lag = Lag { process: Some(process), ..Lag::default() };
@@ -80,7 +80,7 @@ const GAIN: u32 = 3;
 /// An async HTTP client needs up to about twenty turns of its event loop for a request on a new connection.
 const TURNS_PER_CALL: u32 = 30;
 
-/// A process with short delays has at least that many turns in this time.
+/// A process with short delays gets at least [`TURNS_PER_CALL`] turns in this time.
 const PERIOD: Duration = Duration::from_secs(3);
 
 const ALLOWANCE_MAX: Duration = Duration::from_secs(30);
@@ -89,7 +89,8 @@ const ALLOWANCE_MAX: Duration = Duration::from_secs(30);
 mod tests {
     use super::*;
 
-    /// Returns the lag after phases of seconds, in which a delay of some milliseconds recurs at an interval.
+    /// Returns the lag after some phases. Each phase is its length in seconds, a delay in milliseconds, and the
+    /// interval in milliseconds at which that delay recurs.
     fn lag_after(process: u64, phases: &[(u64, u64, u64)]) -> (Lag, MonoTime) {
         let (mut delays, mut now) = (Delays::new(process), MonoTime::default());
         for &(seconds, delay_ms, interval_ms) in phases {

@@ -33,11 +33,11 @@ pub(super) struct Limit {
     pub(super) reason: Reason,
     pub(super) since: MonoTime,
     scope: Scope,
-    /// When its cause ended. It then rejects nothing, but is kept for a moment so that it does not flap.
+    /// When the limit's cause ended. The limit then rejects nothing, but is kept for a moment so that it does not flap.
     lifted: Option<MonoTime>,
     /// The factor on this host's waits between trials, in percent, so that hosts take turns.
     jitter: u32,
-    /// The oldest call that counts.
+    /// The start of the oldest call that counts towards the limit.
     from: MonoTime,
     early_trial: EarlyTrial,
     /// The start of the latest trial whose response began but did not end.
@@ -47,7 +47,7 @@ pub(super) struct Limit {
 /// Whose calls a limit rejects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Scope {
-    /// It only shows that a library rejects calls.
+    /// The limit only records that a library rejects calls.
     Nobody,
     AssumedPools,
     /// Also the known pools whose calls can wait.
@@ -61,7 +61,7 @@ struct Cause {
     scope: Scope,
 }
 
-/// A trial ahead of its time, because a peer has recovered. Two never follow each other.
+/// The state of a trial that is allowed early because a peer has recovered. Two early trials never follow each other.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum EarlyTrial {
     Available,
@@ -99,7 +99,7 @@ impl Backlog {
         }
     }
 
-    /// Whether the limit is the agent's own.
+    /// Whether the agent itself imposes the limit, rather than only recording a library's.
     pub fn is_limited_by_agent(&self) -> bool {
         self.limit.as_ref().is_some_and(|limit| limit.scope > Scope::Nobody)
     }
@@ -122,8 +122,8 @@ impl Backlog {
         self.limit.as_deref().filter(|limit| limit.lifted.is_none() && limit.scope >= scope)
     }
 
-    /// Each trial may hold a thread for good, so the waits grow with the age of the oldest overdue call. They grow
-    /// faster for a quiet caller, which tends to have fewer threads.
+    /// Returns when the next trial is due. Each trial may block a thread forever, so the waits grow with the age of the
+    /// oldest overdue call. They grow faster for a quiet caller, which tends to have fewer threads.
     fn next_trial(&self, limit: &Limit, overdue: &[Cohort], source: CallSource) -> Option<MonoTime> {
         let (oldest, newest) = (overdue.first()?.began, overdue.last()?.began.max(limit.unfinished_trial));
         let (rate, age) = (self.activity.rate().max(1), newest.since(oldest));
@@ -143,8 +143,9 @@ impl Backlog {
         Some(newest + (wait * limit.jitter / 100).min(TRIAL_WAIT_MAX))
     }
 
-    /// Treats a response that is still open as a trial that hangs, because stalled bodies may have caused the limit. Returns
-    /// whether it does. That ends in time, or a caller that only opens streams would stay limited.
+    /// Treats a response that is still open as a trial that hangs, because stalled bodies may have caused the limit.
+    /// Returns whether it was treated so. This rule expires after [`UNFINISHED_TRIALS_FOR`], or a caller that only
+    /// opens streams would stay limited.
     pub(super) fn record_unfinished_trial(&mut self, now: MonoTime, began: MonoTime) -> bool {
         let is_own = |limit: &&mut Limit| {
             matches!(limit.reason, Reason::CallsOverdue { .. }) && now < limit.since + UNFINISHED_TRIALS_FOR
@@ -161,14 +162,14 @@ impl Backlog {
         Some((first.map_or(limit.since, |cohort| cohort.began.min(limit.since)), limit.lifted))
     }
 
-    /// Whether a call that began then belongs to a hang that is over.
+    /// Whether a call that started at `began` belongs to a hang that is over.
     pub fn is_of_past_hang(&self, now: MonoTime, began: MonoTime) -> bool {
         let has_recovered = Some(began) <= self.limited_at && self.answered_run >= RECOVERED_RUN;
         self.holds_since.is_none() && (has_recovered || self.has_stayed_calm(now, began))
     }
 
-    /// Whether the service has answered since a call last got stuck, and that was in the first half of this call's wait.
-    /// That is rare while a share of the calls keeps hanging.
+    /// Whether the service has answered since a call last got stuck, and no call got stuck in the second half of this
+    /// call's wait. That is rare while a share of the calls keeps hanging.
     fn has_stayed_calm(&self, now: MonoTime, began: MonoTime) -> bool {
         let Some(stuck_at) = self.stuck_at.filter(|at| began <= *at && *at < self.answered_in_time_at) else {
             return false;
@@ -178,7 +179,7 @@ impl Backlog {
         now.since(stuck_at) >= stuck_at.since(began).max(CALM_MIN) && !self.ages.on_time().first().is_some_and(is_late)
     }
 
-    /// The number of calls that are still stuck in such a hang.
+    /// The number of calls that are still stuck in a hang that is over.
     pub fn stuck_in_past_hang(&self, now: MonoTime) -> u64 {
         count(self.ages.overdue().iter().filter(|cohort| self.is_of_past_hang(now, cohort.began)))
     }
@@ -287,7 +288,7 @@ impl Backlog {
         let unanswered = count(self.unanswered());
         let is_usual =
             around.switches.long_polls && !around.is_suspect() && self.long.measure(now, self.ages.begun, unanswered);
-        // Calls that stay stuck stop counting after a run of answers that their share cannot explain.
+        // Stuck calls stop counting after a run of answers that would be unlikely if their share of calls still hung.
         let needed = (10 * CALL / u64::from(self.piling_share().ppm().max(1))).clamp(RUN_MIN, RUN_MAX);
         // A call that hangs is noticed only later, so the answers meanwhile prove nothing.
         let needed = needed + self.activity.rate() * after.as_millis() as u64 / 2_000;
@@ -299,7 +300,8 @@ impl Backlog {
         }
     }
 
-    /// Takes overdue calls that have ended off the pile, and twice the usual long share of those that have begun.
+    /// Shrinks the pile by the overdue calls that have `ended`, and by twice the number of long calls that are usual
+    /// among those that have `begun`.
     #[inline]
     pub(super) fn reduce_pile(&mut self, ended: u64, begun: u64) {
         let explained = ended.saturating_mul(CALL).saturating_add(begun * 2 * u64::from(self.long.share().ppm()));
@@ -348,7 +350,7 @@ impl Backlog {
 
     fn totally_hung_since(&self, now: MonoTime, around: &Circumstances) -> Option<MonoTime> {
         let oldest = self.unanswered().first()?.began;
-        // A trip has shown the hang already. More probes would leave no worker with which to notice its end.
+        // A trip has already shown the hang. More probes would take the last workers, and leave none to detect its end.
         let (time, calls) = match around.is_tripped {
             true => (Duration::ZERO, STALL_MIN),
             false => (self.hang_time(), HANG_CALLS),
@@ -367,7 +369,8 @@ impl Backlog {
         self.pool.full_reason(now).map(|reason| Cause { reason, from, scope: Scope::Nobody })
     }
 
-    /// Peers decide for a caller only until it gets an answer of its own.
+    /// Returns the cause of a limit that is based on peer reports. It applies only until the caller gets an answer of
+    /// its own.
     fn cause_on_peers(&self, around: &Circumstances) -> Option<Cause> {
         let peers = around.peers.filter(|peers| peers.is_binding)?;
         let is_refuted = self.answered_at.is_some_and(|at| at + ANSWER_REFUTES_FOR > peers.since);
@@ -388,14 +391,14 @@ impl Backlog {
 /// One call, in millionths.
 const CALL: u64 = 1_000_000;
 
-/// Fewer calls may hang for reasons of their own.
+/// The fewest unanswered calls that make a stall. Fewer may hang for reasons of their own.
 pub(super) const STALL_MIN: u64 = 3;
 
-/// A total hang. A pause, or a slowdown to a few seconds, is none.
+/// The time and the number of calls that make a total hang. A pause, or a slowdown to a few seconds, stays below them.
 const HANG_TIME: Duration = Duration::from_secs(5);
 const HANG_CALLS: u64 = 24;
 
-/// The trials of a known pool while the age of a hang doubles.
+/// While the age of a hang doubles, a pool of a known size gets one trial for this many workers, up to [`TRIALS_MAX`].
 const WORKERS_PER_TRIAL: u32 = 8;
 const WORKERS_PER_EARLY_TRIAL: u32 = 100;
 const TRIALS_MAX: u32 = 10;
@@ -403,14 +406,14 @@ const TRIALS_MAX: u32 = 10;
 const PILE_MIN: u64 = 5;
 const BURST_TIME: Duration = Duration::from_millis(100);
 
-/// The bounds on the run of answers that writes off a pile.
+/// The bounds on the number of consecutive answers after which a pile stops counting.
 const RUN_MIN: u64 = 20;
 const RUN_MAX: u64 = 300;
 
 /// This many answers without a new overdue call show that a hang is over.
 const RECOVERED_RUN: u64 = 10;
 
-/// One answer shows it too, if no call has become overdue for at least this long.
+/// A single answer also shows that a hang is over, if no call has become overdue for at least this long.
 const CALM_MIN: Duration = Duration::from_secs(3);
 
 /// Up to this many calls a second, each wait between trials is twice the last.
@@ -419,7 +422,8 @@ const CALLS_PER_TRIAL: u64 = 64;
 const QUICK_TRIAL_UNTIL: Duration = Duration::from_millis(1_200);
 const TRIAL_WAIT_MAX: Duration = Duration::from_secs(300);
 
-/// Peers report a stall after 0.5 s at the earliest, so an answer this shortly before is newer than its start.
+/// An answer up to this long before the peers' report refutes it. Peers report a stall after 0.5 s at the earliest, so
+/// that answer is newer than the stall's start.
 const ANSWER_REFUTES_FOR: Duration = Duration::from_millis(300);
 
 const UNFINISHED_TRIALS_FOR: Duration = Duration::from_secs(300);

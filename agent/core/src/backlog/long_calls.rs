@@ -1,6 +1,7 @@
-//! When a call is overdue, and the share of calls that usually become so, such as long polls.
+//! Decides when a call is overdue, and estimates the share of calls that usually become so, such as long polls.
 //!
-//! The baseline has those that are answered. Others stay open for minutes, so they are measured among the first calls.
+//! The baseline includes the long calls that are answered. Others stay open for minutes, so their share is measured
+//! among the service's first calls.
 //!
 //! A partial hang that is present from the start therefore looks like long polls, until five of its calls have timed
 //! out.
@@ -18,11 +19,11 @@ use crate::time::MonoTime;
 pub(super) struct LongCalls {
     /// The age at which a call is overdue, if there is a baseline.
     overdue_after: Option<Duration>,
-    /// The share of the baseline's answers that took longer.
+    /// The share of the baseline's answers that took longer than that.
     answered_share: Rate,
     /// The share of the first calls that became overdue. It can only fall.
     open_share: Rate,
-    /// Until it is known whether those were long polls: the late answers minus the late failures.
+    /// The late answers minus the late failures, until it is known whether the first overdue calls were long polls.
     long_polls_score: Option<i64>,
     /// Whether the initial measurement is over.
     is_measured: bool,
@@ -79,13 +80,13 @@ impl LongCalls {
         self.overdue += calls;
     }
 
-    /// Records overdue calls that have failed, and so were no long polls.
+    /// Records overdue calls that have failed, and so were not long polls.
     pub(super) fn record_late_failures(&mut self, calls: u32) {
         self.overdue = self.overdue.saturating_sub(calls.into());
         self.score_long_polls(-i64::from(calls));
     }
 
-    /// Discards the initial share if those calls turn out to hang.
+    /// Updates the score, and discards the initial share if the first overdue calls turn out to be a hang.
     fn score_long_polls(&mut self, change: i64) {
         self.long_polls_score = self.long_polls_score.map(|score| score + change);
         if self.long_polls_score.take_if(|score| score.abs() >= DECISIVE_SCORE).is_some_and(i64::is_negative) {
@@ -93,8 +94,8 @@ impl LongCalls {
         }
     }
 
-    /// Measures the share among the first calls, without the `unanswered` ones, which may hang. Returns whether these
-    /// are the first calls.
+    /// Measures the share of long calls among the first calls, without the `unanswered` ones, which may hang. Returns
+    /// whether the initial measurement is still running.
     pub(super) fn measure(&mut self, now: MonoTime, begun: u64, unanswered: u64) -> bool {
         if self.is_measured || now.since(self.since) >= INITIAL && self.answers >= SAMPLE {
             return false;
@@ -126,7 +127,7 @@ const OVERDUE_MIN: Duration = Duration::from_millis(500);
 /// Beyond this, the caller's threads matter more than a slowdown. It also applies where the latency is unknown.
 const OVERDUE_MAX: Duration = Duration::from_millis(2_500);
 
-/// The least extent of a measurement.
+/// The minimum duration and number of calls of a measurement.
 const INITIAL: Duration = Duration::from_secs(5);
 const SAMPLE: u64 = 20;
 

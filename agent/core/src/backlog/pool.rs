@@ -3,9 +3,9 @@
 //! A library that knows the size protects the pool itself, and only reports that it is full. For any other caller the
 //! agent assumes a size.
 //!
-//! The assumed size keeps calls through bursts, surges, heavy tails, long polls, a pause of 400 ms, or ten times the
-//! usual latency up to about 2 s, even if they cannot [wait](super::waiting). `agent/docs/known-limits.md` says what
-//! a wrong assumption costs.
+//! The assumed size is large enough that no call is rejected in bursts, surges, heavy tails, long polls, a pause of
+//! 400 ms, or at ten times the usual latency up to about 2 s, even if calls cannot [wait](super::waiting).
+//! `agent/docs/known-limits.md` says what a wrong assumption costs.
 //!
 //! For a fast service, that size is 20 workers up to 13 calls a second, 75 at 50 calls, and usually 200 from 134 calls.
 
@@ -27,11 +27,12 @@ pub(super) struct Pool {
     full: Option<(PoolUse, MonoTime)>,
     /// Until when the service holds its whole share of a pool, even if no call has been rejected for that.
     pub(super) crowded_until: MonoTime,
-    /// When that began, unless a call has been prompt since. A batch job fills its pool at any latency.
+    /// When the service began to hold its whole share. A prompt answer resets this, because a batch job fills its pool
+    /// at any latency.
     filled_at: Option<MonoTime>,
 }
 
-/// What a call's client knows of its pool, and can do.
+/// What a call's client knows about its worker pool, and which features it supports.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct CallSource {
     pub knows_pool: bool,
@@ -57,17 +58,17 @@ pub struct PoolUse {
     pub is_service_pool: bool,
 }
 
-/// News about a pool that a library counts.
+/// A library's report on a pool whose workers it counts.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct PoolUpdate {
-    /// Whether this is the first. The call that precedes it still looked like one of an unknown pool.
+    /// Whether this is the pool's first report. The call that preceded it still looked like one from an unknown pool.
     pub is_new: bool,
     /// Whether the size says nothing about the real workers, so that one is still assumed.
     pub is_nominal: bool,
     pub usage: PoolUse,
     /// Whether the pool has no room for the service.
     pub is_full: bool,
-    /// The calls that were rejected for that, and those that only shadow mode allowed.
+    /// The calls that were rejected because the pool was full, and those that only shadow mode allowed.
     pub rejected: u32,
     pub would_reject: u32,
 }
@@ -152,7 +153,8 @@ impl Backlog {
         self.pool.is_assumed(now).then_some(PoolUse { held, workers, is_service_pool: false })
     }
 
-    /// What a service may hold of that pool. It is less than in a known one, because the agent learns of calls late.
+    /// The number of workers that a service may hold in the assumed pool. The share is smaller than in a known pool,
+    /// because the agent learns of calls late.
     pub(super) fn assumed_share(&self) -> u64 {
         self.assumed_workers() / 2
     }
@@ -164,13 +166,14 @@ impl Backlog {
     }
 }
 
-/// An unknown pool is taken to hold the calls of this time, within these bounds. The upper one is Tomcat's default.
+/// An unknown pool is assumed to have a worker for each call that arrives in this time, within the bounds below. The
+/// upper bound is Tomcat's default.
 const ASSUMED_TIME: Duration = Duration::from_millis(1_500);
 const ASSUMED_MIN: u64 = 20;
 const ASSUMED_MAX: u64 = 200;
 
-/// How long that applies after such a call, if the user also has known pools.
+/// How long a pool is assumed after a call from an unknown pool, if the user also has known pools.
 const ASSUMED_FOR: Duration = Duration::from_secs(10);
 
-/// Libraries report once a second.
+/// How long a report on a pool stays valid. Libraries report once a second.
 pub(super) const REPORT_LASTS: Duration = Duration::from_secs(2);

@@ -4,7 +4,7 @@
 //! calls take ever longer. So the calls that begin a delay are the reference for the rest.
 //!
 //! A full worker pool stops that growth, and the requests queue in the caller instead. A shorter queue then counts too.
-//! So it does if instances have died, which makes an overload likely.
+//! It also counts if instances have died, which makes an overload likely.
 
 use std::time::Duration;
 
@@ -32,11 +32,11 @@ pub(super) struct Delay {
     /// of their latency, which would otherwise look like growth.
     reference: Duration,
     reference_calls: u32,
-    /// The same for those that began with the first, or before it.
+    /// The longest latency of the calls that began with the first delayed call, or before it.
     onset: Duration,
     /// The shortest latency of a delayed call.
     fastest: Duration,
-    /// Delayed answers less prompt ones. The period ends at zero.
+    /// The number of delayed answers minus the prompt ones. The period ends at zero.
     score: u32,
     /// The consecutive timeouts and answers well above the reference.
     run: Option<Run>,
@@ -44,7 +44,7 @@ pub(super) struct Delay {
     timeout: Option<Duration>,
     /// Since when slow calls have held the service's whole share of the caller's workers.
     pool_filled_at: Option<MonoTime>,
-    /// Since when it has been a queue.
+    /// Since when the delay has been recognized as a queue.
     pub(super) queue_since: Option<MonoTime>,
 }
 
@@ -87,19 +87,19 @@ impl Delay {
         }
     }
 
-    /// Continues the period with a timeout, because a queue can outgrow a short one before it is recognized.
+    /// Continues the period with a timeout, because a queue can outgrow a short timeout before it is recognized.
     pub(super) fn record_timeout(&mut self, now: MonoTime, took: Duration, usual: UsualLatency) {
         self.timeout = self.timeout.max(Some(took));
         // After a slowdown, the first delayed answer is close to the timeout already.
         let has_grown = self.first.ended.since(self.first.began) * 2 < took;
-        // A call that far quicker ones have overtaken hung by itself.
+        // If far quicker calls have overtaken this one, it hung for its own reasons and was not in the queue.
         if self.is_current(now) && has_grown && self.latency() * RUN > took {
             self.extend_run(Answer { began: now.before(took), ended: now }, took, usual);
         }
     }
 
-    /// Takes the delay for a queue, on the evidence of the instances. Gradual growth may be a slowdown, so it counts only
-    /// if calls are about to time out.
+    /// Treats the delay as a queue, on the evidence of the instances. Gradual growth may be a slowdown, so it counts
+    /// only if calls are about to time out.
     pub(super) fn confirm(&mut self, now: MonoTime, growth: Growth) {
         let is_near_timeout = self.timeout.is_some_and(|timeout| with_margin(self.latency()) > timeout);
         let is_harmful = is_near_timeout || growth == Growth::Steep && self.latency() > QUEUE_MIN;
@@ -123,7 +123,7 @@ impl Delay {
         self.latest.ended.since(self.latest.began)
     }
 
-    /// Returns where a ramp starts to control this delay.
+    /// Returns the starting values of a ramp that controls this delay.
     pub(super) fn entry(&self, usual: UsualLatency) -> OverloadEntry {
         let latency = self.latency();
         // The service took `served` to answer the calls that were sent in `sent`.
@@ -142,12 +142,13 @@ impl Delay {
         }
     }
 
-    /// Whether it has filled a pool for more than one report.
+    /// Whether the delay has kept a pool full for longer than one report lasts.
     fn has_filled_pool(&self) -> bool {
         self.pool_filled_at.is_some_and(|at| self.latest.ended.since(at) > REPORT_LASTS)
     }
 
-    /// A longer latency has clearly grown. A small pool fills within one slow call, so it needs the earlier reference.
+    /// The latency above which the delay has clearly grown. A small pool fills within one slow call, so a full pool
+    /// uses the earlier reference, `onset`.
     fn grown(&self) -> Duration {
         with_margin(if self.has_filled_pool() { self.onset } else { self.reference })
     }
@@ -213,7 +214,8 @@ const SPREAD: Duration = Duration::from_millis(100);
 /// Scheduling alone explains a shorter latency.
 const DELAY_MIN: Duration = Duration::from_millis(20);
 
-/// A shorter queue is harmless, unless calls time out. A pause of this length, as for garbage collection, costs no call.
+/// A shorter queue is harmless, unless calls time out. A pause of this length, as for garbage collection, causes no
+/// rejection.
 pub const QUEUE_MIN: Duration = Duration::from_millis(400);
 
 const IDLE_MAX: Duration = Duration::from_secs(5);

@@ -1,7 +1,7 @@
-//! A hang that returns while the calls of the last one are still stuck.
+//! Detects a relapse: a hang that returns while the calls of the previous one are still stuck.
 //!
-//! Each hang takes threads before it is noticed. So a relapse is noticed sooner, and continues the earlier hang: the waits
-//! between its trials keep growing.
+//! Each hang takes threads before it is noticed. So a relapse is noticed sooner, and continues the earlier hang: the
+//! waits between its trials keep growing.
 
 use std::time::Duration;
 
@@ -17,7 +17,7 @@ pub(super) struct PastHang {
 }
 
 impl Backlog {
-    /// Records that the calls that are overdue since `from` no longer count, if the service answers in time again.
+    /// Remembers the hang that began at `from`, whose calls no longer count, if the service answers in time again.
     pub(super) fn remember_hang(&mut self, now: MonoTime, from: MonoTime, around: &Circumstances) {
         if around.switches.relapse && self.answered_at == Some(self.answered_in_time_at) {
             self.past_hang = Some(PastHang { from: self.start_of_hang(from), ended: now });

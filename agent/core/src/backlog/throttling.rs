@@ -1,7 +1,7 @@
 //! Recognizes a possible quota: for seconds, the service answers a part of the calls and throttles the rest.
 //!
-//! It may throttle one user or model at any load, and only sending less can tell. That test loses a few good calls if
-//! there is no quota, so it waits until those are a small part of all.
+//! The service may instead throttle one user or model at any load, and only sending less can tell the two apart. That
+//! test loses a few good calls if there is no quota, so it waits until those are a small part of all calls.
 //!
 //! The test comes after 5 s if the cluster has 18 successes a second, and otherwise after about 360 successes.
 
@@ -21,7 +21,7 @@ pub(super) struct Throttling {
     /// The consecutive samples that look like a quota, and those without a throttled call.
     partial: u32,
     clean: u32,
-    /// When the former began.
+    /// When the samples that look like a quota began.
     partial_since: MonoTime,
     is_throttling: bool,
     /// When an answer last followed a throttled call.
@@ -55,9 +55,9 @@ impl Throttling {
         }
     }
 
-    /// Returns since when calls are throttled, if a test may begin now. A quota that is used up throttles at any load, so
-    /// that is just after its renewal.
-    /// `answer_rate` is the answered calls a second of all hosts.
+    /// Returns since when calls are throttled, if a test may begin now. An exhausted quota throttles at any load, so a
+    /// test begins just after the quota is renewed. `answer_rate` is the number of answers a second on all hosts
+    /// together.
     pub(super) fn test_due(&self, now: MonoTime, answer_rate: u32) -> Option<MonoTime> {
         let expected = now.since(self.partial_since).max(EXPECTED_LENGTH).as_secs().saturating_mul(answer_rate.into());
         let has_lasted = self.partial >= SAMPLES && now.since(self.partial_since) >= RATE_TIME;
@@ -65,7 +65,8 @@ impl Throttling {
             .then_some(self.partial_since)
     }
 
-    /// The recent share of throttled calls, unless it is negligible or has just been tested. The wait between tests doubles.
+    /// The recent share of throttled calls, unless it is negligible or has just been tested. The wait between tests
+    /// doubles.
     pub(super) fn untested_share(&self, now: MonoTime) -> Option<Rate> {
         let is_untested =
             self.tested_at.is_none_or(|at| now.since(at) >= at.since(self.began).clamp(EXPECTED_LENGTH, RETEST_BY));
@@ -97,14 +98,15 @@ const SAMPLE_CALLS: u64 = 20;
 const SAMPLES: u32 = 3;
 const NEGLIGIBLE: Rate = Rate::percent(10);
 
-/// A ramp tolerates 15 % of failures, so it would gain little below this.
+/// The lowest share of throttled calls that looks like a quota. A ramp tolerates 15 % of failures, so it would gain
+/// little below this.
 pub const SHARE_MIN: Rate = Rate::percent(25);
 
 /// A test needs this many answered calls on all hosts, if the throttling lasts at least the expected time.
 const ANSWERS_PER_TEST: u64 = 360;
 const EXPECTED_LENGTH: Duration = Duration::from_secs(20);
 
-/// The rate of answers covers this time, and would include those before the throttling.
+/// The rate of answers is measured over this time. Any earlier, it would include answers from before the throttling.
 const RATE_TIME: Duration = Duration::from_millis(4_500);
 
 /// The longest wait between two tests.

@@ -1,13 +1,15 @@
 //! Lets calls wait, unsent, until it is known whether overdue ones hang or are only late.
 //!
-//! A sent call keeps its worker until its timeout, and a waiting one can give it back. So where a [limit](super::limit)
-//! would reject a call, a client that can wait is told to. A late answer then releases all calls for as long as it took.
-//! Otherwise they are rejected once several calls are *stuck*: later than a pause or a slowdown of 2.5 s explains.
+//! A call that was sent keeps its worker until its timeout, but a waiting call can give it back. So where a
+//! [limit](super::limit) would reject a call, a client that can wait is told to wait. A late answer then lets all calls
+//! pass for as long as that answer took. Otherwise they are rejected once several calls are *stuck*: later than a pause
+//! or a slowdown of 2.5 s explains.
 //!
-//! A pool of a known size waits only in a stall, and not below a sixteenth of its workers. That keeps a total hang
-//! from taking the service's whole share, and with it the workers of this application's own callers. Any late answer
-//! releases its calls. They wait for the time of a total hang, unless the service holds its whole share. The library
-//! cannot end that wait: once the application's callers hold back too, no further call arrives to be rejected.
+//! Calls from a pool of a known size wait only in a stall, and only once the service holds a sixteenth of the workers.
+//! That keeps a total hang from taking the service's whole share, and with it the workers of this application's own
+//! callers. Any late answer releases these calls. They wait for as long as it takes to detect a total hang, unless the
+//! service holds its whole share. The library cannot end that wait: once the application's callers hold back too, no
+//! further call arrives to be rejected.
 
 use std::time::Duration;
 
@@ -18,11 +20,13 @@ use crate::time::MonoTime;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Waiting {
-    /// Until when late answers explain overdue calls: any, and those that were not stuck.
+    /// Until when a late answer explains the overdue calls.
     explained_until: MonoTime,
+    /// The same, but only for late answers that were not late enough to count as stuck.
     harmless_until: MonoTime,
-    /// Until when there are callers with an assumed pool that cannot wait, and with a known one that can.
+    /// Until when there are callers that have an assumed pool and cannot wait.
     has_immediate_until: MonoTime,
+    /// Until when there are callers that have a known pool and can wait.
     has_known_until: MonoTime,
 }
 
@@ -42,7 +46,7 @@ impl Waiting {
 }
 
 impl Backlog {
-    /// Records a late answer. One without other overdue calls is only the usual tail.
+    /// Records a late answer. If no other calls are overdue, it is only the usual tail of the latency, and is ignored.
     pub(super) fn explain_overdue(&mut self, now: MonoTime, took: Duration) {
         if self.pile.is_some() || self.limit.is_some() {
             self.waiting.explained_until = self.waiting.explained_until.max(now + took);

@@ -1,4 +1,4 @@
-//! What the baseline learns from ten calls a second.
+//! Tests of what the latency baseline learns from ten calls a second.
 
 use super::*;
 

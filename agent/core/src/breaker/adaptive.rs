@@ -1,17 +1,18 @@
 //! Adaptive detection: learns the baseline failure rate, and trips when calls depart from it.
 //!
-//! A sequential test for each of three questions: do clearly more calls fail than usual, do half of them, do all? Each
-//! call multiplies the odds by how much likelier its outcome is under that hypothesis than at the baseline; in
-//! logarithms it adds to a score, which is never below zero. No test with as few false alarms finds a change sooner
-//! (Lorden 1971, Moustakides 1986).
+//! There is a sequential test for each of three hypotheses: clearly more calls fail than usual, half of them fail, or
+//! all fail. Each call multiplies the odds by how much likelier its outcome is under that hypothesis than at the
+//! baseline; in logarithms it adds to a score, which is never below zero. No test with as few false alarms finds a
+//! change sooner (Lorden 1971, Moustakides 1986).
 //!
 //! A failure adds `ln(t / u)` and a success subtracts `ln((1 - u) / (1 - t))`, where `u` is the baseline and `t` the
 //! failure rate of the hypothesis. The baseline comes from the last two hours, and from yesterday at this time and an
 //! hour later. So the failures of a nightly job are usual at night, but not by day.
 //!
-//! **The limit** comes from a budget of one false trip per period: with independent calls a score reaches x about once
-//! in e^x calls. Real failures come in bursts, so the limit also exceeds every harmless score of the last day. That
-//! includes openings that ended with the first probes. Outside a deploy, two failures never trip.
+//! **The limit** at which a score trips comes from a budget of one false trip per period: with independent calls a
+//! score reaches x about once in e^x calls. Real failures come in bursts, so the limit also exceeds every harmless
+//! score of the last day. That includes trips that ended with the first probes. Outside a deploy, two failures never
+//! trip.
 //!
 //! **During a deploy**, tripping on one or two failures matters more than the budget. The limit still exceeds every
 //! score of the last day: the ten minutes of a deploy are a hundredth as likely as that day to produce a higher one.
@@ -154,8 +155,8 @@ impl FailureBaseline {
         let every = sensitivity.false_trip_every.as_secs_f64();
         let known_for = self.hours.known_for(now).as_secs_f64().max(1.0);
         let budget = milli((calls as f64 * every / known_for).max(1.0).ln()).max(LOWEST);
-        // The highest score of thirty days is above that of one by the logarithm of thirty, and one failure more than ever is a matter
-        // of chance.
+        // Extrapolate the day's highest score to the whole period: over thirty days, it is higher by the logarithm of
+        // thirty. Add the score of one failure, because a record can be exceeded by one failure by chance.
         let above = milli((every / DAY.as_secs_f64()).max(1.0).ln()) + self.dead.for_failure;
         let most = self.dead.for_failure.saturating_mul(MOST_FAILURES);
         let limit = highest.saturating_add(above).min(most).max(budget);

@@ -1,12 +1,13 @@
-//! How long a breaker stays Open: longer with each opening in a row, up to a cap, and shorter again while all is well.
+//! Computes how long a breaker stays Open. The time grows with each consecutive trip, up to a cap, and shrinks again
+//! while the service is healthy.
 //!
-//! The n-th opening in a row lasts `recovery_timeout` x multiplier^(n-1), at most `backoff_max` (unless it is set, four
-//! times `recovery_timeout`), and jitter takes some of it off. Closing does not reset the count: libraries that reset
-//! it flap between long outages and short successes. As in Envoy, each `recovery_timeout` spent Closed lowers the count
-//! by one. Openings after the one that reached the cap are not counted, or many healthy intervals would pass before the
-//! next opening is shorter. (Envoy's multiplier once grew without a bound behind its cap.)
+//! The n-th consecutive trip lasts `recovery_timeout` x multiplier^(n-1), at most `backoff_max` (by default four times
+//! `recovery_timeout`), and jitter shortens it. Closing does not reset the count: libraries that reset it flap between
+//! long outages and short successes. As in Envoy, each `recovery_timeout` spent Closed lowers the count by one. Trips
+//! after the one that reached the cap are not counted, or many healthy intervals would pass before the next trip is
+//! shorter. (Envoy's multiplier once grew without a bound behind its cap.)
 //!
-//! Openings of the whole cluster do not grow: they last one `recovery_timeout`.
+//! Cluster trips do not grow: they last one `recovery_timeout`.
 //!
 //! Equal jitter, d/2 + uniform(0, d/2), is Finagle's: hosts that trip together must not probe together.
 
@@ -20,16 +21,16 @@ use crate::time::MonoTime;
 /// How far the waits have grown.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Backoff {
-    /// Consecutive openings so far.
+    /// Consecutive trips so far.
     pub(super) steps: u32,
     /// Since when the breaker has been Closed, if it is and has opened before.
     healthy_since: Option<MonoTime>,
-    /// The planned duration of the last opening.
+    /// The planned duration of the last trip.
     pub(super) last: Option<Duration>,
 }
 
 impl Backoff {
-    /// Counts another opening. Returns its duration: `given`, or else the backoff with jitter.
+    /// Counts another trip. Returns its duration: `given`, or else the backoff with jitter.
     pub fn open(&mut self, now: MonoTime, policy: &Policy, given: Option<Duration>, rng: &mut dyn Rng) -> Duration {
         self.leave_closed(now, policy);
         let (wait, steps) = grown(policy, self.steps.saturating_add(1));
@@ -37,12 +38,12 @@ impl Backoff {
         *self.last.insert(given.unwrap_or_else(|| draw(wait, policy, rng)))
     }
 
-    /// Restores a saved count of consecutive openings.
+    /// Restores a saved count of consecutive trips.
     pub fn restore(&mut self, now: MonoTime, steps: u32, is_closed: bool) {
         *self = Self { steps, healthy_since: (is_closed && steps > 0).then_some(now), last: None };
     }
 
-    /// How long the next opening will last at most, if it begins at `now`.
+    /// How long the next trip will last at most, if it begins at `now`.
     pub fn next(mut self, now: MonoTime, policy: &Policy) -> Duration {
         self.leave_closed(now, policy);
         grown(policy, self.steps.saturating_add(1)).0
@@ -58,7 +59,7 @@ impl Backoff {
         self.healthy_since = Some(now);
     }
 
-    /// The breaker leaves Closed: takes back a step for every healthy interval.
+    /// Records that the breaker leaves Closed. Each `recovery_timeout` that it spent there lowers the count by one.
     pub fn leave_closed(&mut self, now: MonoTime, policy: &Policy) {
         if let Some(since) = self.healthy_since.take() {
             let intervals = now.since(since).as_nanos() / policy.recovery_timeout.as_nanos().max(1);
@@ -67,13 +68,13 @@ impl Backoff {
     }
 }
 
-/// Returns the duration of the n-th consecutive opening, and the smallest n with that duration.
+/// Returns the duration of the n-th consecutive trip, and the smallest n with that duration.
 fn grown(policy: &Policy, n: u32) -> (Duration, u32) {
     let multiplier = u128::from(policy.backoff.multiplier_milli.max(1_000));
     let max = policy.backoff.max.as_nanos();
     let mut wait = policy.recovery_timeout.as_nanos().min(max);
     let mut steps = 1;
-    // A multiplier of one never reaches the cap: the first step is as good as any.
+    // With a multiplier of one, the wait never grows or reaches the cap, so the first step is the result.
     while steps < n && wait < max && multiplier > 1_000 {
         wait = (wait * multiplier / 1_000).min(max);
         steps += 1;
@@ -94,8 +95,8 @@ pub(super) fn with_equal_jitter(wait: Duration, rng: &mut dyn Rng) -> Duration {
     wait / 2 + up_to(wait - wait / 2, rng)
 }
 
-/// Uniform from zero to `most`. The bias of reducing 64 random bits is below one part in a billion for any wait under a
-/// minute.
+/// Returns a uniformly random duration from zero to `most`. The bias of reducing 64 random bits is below one part in a
+/// billion for any wait under a minute.
 fn up_to(most: Duration, rng: &mut dyn Rng) -> Duration {
     let nanos = most.as_nanos().saturating_add(1);
     let drawn = (u128::from(rng.next_u64()) * nanos) >> 64;

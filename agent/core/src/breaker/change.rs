@@ -1,4 +1,4 @@
-//! How a breaker changes its state: by time, by an operator, by a verdict. All changes go through one function.
+//! A breaker's transitions, which a timer, an operator or a verdict can cause.
 //!
 //! **Invariant:** transitions go through [`Breaker::enter`], so the generation, the reason and the timers of sustained
 //! conditions always change together.
@@ -38,7 +38,7 @@ impl Breaker {
         }
     }
 
-    /// When probes may go, if it is Open.
+    /// When probing may begin, if the breaker is Open.
     pub fn half_open_due(&self) -> Option<MonoTime> {
         match self.state {
             State::Open { until } => Some(until),
@@ -64,7 +64,7 @@ impl Breaker {
             (State::HalfOpen { probes_in_flight, overdue, .. }, _) => match self.policy.half_open.after_max_wait {
                 AfterMaxWait::Closed => self.close(now, Reason::MaxWaitOver),
                 // There were too few probes, but all succeeded. Without this arm, a client that calls once a minute
-                // would be refused every other time for ever.
+                // would be rejected every other time for ever.
                 AfterMaxWait::Open if *probes_in_flight + *overdue == 0 && self.all_went_well() => {
                     self.recover_after_probes(now, rng)
                 }
@@ -72,7 +72,7 @@ impl Breaker {
                 AfterMaxWait::Open if *probes_in_flight + *overdue == 0 && self.is_untried_after_override() => {
                     self.close(now, Reason::MaxWaitOver)
                 }
-                // The probe that was due is still due.
+                // No probe was sent, so the early probe that was due remains due.
                 AfterMaxWait::Open if *probes_in_flight + *overdue == 0 && self.early.is_timed => {
                     self.enter(now, State::Open { until: now }, Reason::MaxWaitOver)
                 }
@@ -126,7 +126,7 @@ impl Breaker {
         self.enter_half_open(now, reason)
     }
 
-    /// Counts calls that were asked for while it waits to probe. Returns whether they have shortened the wait.
+    /// Counts calls that arrive while the breaker waits to probe. Returns whether they have shortened the wait.
     pub fn earn_probe(&mut self, now: MonoTime, calls: u32) -> bool {
         let (State::Open { until } | State::HalfOpen { pace: Pace::Paused(until), .. }) = &mut self.state else {
             return false;
@@ -182,8 +182,8 @@ impl Breaker {
         }
     }
 
-    /// Ends the wait in Open, or between early probes, so that the next call probes. A wait that the service
-    /// asked for stays.
+    /// Ends the wait in Open, or between early probes, so that the next call probes. A wait that the service asked for
+    /// with `Retry-After` is kept.
     pub fn end_wait(&mut self, now: MonoTime) {
         self.spacing = ProbeSpacing::default();
         let earliest = self.retry_at(now).unwrap_or(now);
@@ -250,7 +250,7 @@ impl Breaker {
         lets_go.then(|| self.trip(now, reason, rng)).flatten()
     }
 
-    /// Joins an opening that began `elapsed` ago. Outcomes of calls in flight will be dropped. Open lasts for
+    /// Joins a cluster trip that began `elapsed` ago. Outcomes of calls in flight will be dropped. Open lasts for
     /// `open_duration` in total, so it ends at the same moment on all hosts.
     pub fn join(
         &mut self,
@@ -267,12 +267,12 @@ impl Breaker {
         let elapsed = elapsed.min(open_duration);
         let notice =
             self.enter(now, State::ClusterTrip { open_until: Some(now + (open_duration - elapsed)) }, reason.clone());
-        // It may have been Open already, by its own judgement.
+        // The breaker may already have been Open after a local trip.
         (self.since, self.reason) = (now.before(elapsed), Some(reason));
         notice
     }
 
-    /// Begins the shared HalfOpen of an opening, if its Open has expired.
+    /// Begins the shared HalfOpen phase of a cluster trip, if its Open phase has expired.
     pub fn probe_together(&mut self, now: MonoTime) -> Option<Notice> {
         match self.state {
             State::ClusterTrip { open_until: Some(until) } if now >= until => {
@@ -369,7 +369,8 @@ impl Breaker {
             self.before.has_overloaded = capacity.is_some();
             self.before.success_rate = capacity.unwrap_or(self.before.success_rate);
         }
-        // A recovery begins to measure after this transition, and the measurement outlasts any ramp.
+        // A recovery restarts the measurement of the failure rate after this transition. That measurement continues
+        // through any ramp and after it.
         if !matches!(reason, Reason::RampOver | Reason::Overloaded(_) | Reason::Degraded { .. }) {
             self.failure_rate = None;
         }

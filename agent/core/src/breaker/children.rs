@@ -1,7 +1,7 @@
-//! Whether a parent's failures are confined to at most four children, while another one succeeds.
+//! Decides whether a parent's failures are confined to at most four children, while another one succeeds.
 //!
-//! Those children have breakers of their own. Failures of more children are taken for an outage of the whole service, or
-//! it would take a failure on each of its instances to trip it.
+//! Those children have breakers of their own. Failures of more children count as an outage of the whole service.
+//! Otherwise the service would trip only after each of its instances had failed.
 
 use std::time::Duration;
 
@@ -14,7 +14,7 @@ pub(super) struct Children {
     failing: Latest,
 }
 
-/// Serial numbers with the times of their calls, the latest last.
+/// The serial numbers of children, with the time of each one's latest call. The most recent comes last.
 type Latest = Vec<(u32, MonoTime)>;
 
 impl Children {

@@ -1,4 +1,4 @@
-//! Which conditions of a policy hold for given counts. Pure arithmetic, in integers.
+//! Evaluates a policy's trip conditions against counts of calls, in integer arithmetic.
 //!
 //! A rate trips at or above its threshold (as in four of six comparable libraries; with `>` a threshold of 100 % needs
 //! a special case), and only if at least one call matches, so 0 % means "any". Below the minimum throughput, rates and

@@ -1,11 +1,11 @@
-//! Degraded mode: calls are allowed to a service that fails a part of them, and retries only while they help.
+//! Degraded mode: a service that fails a part of its calls still gets calls, but retries only while they help.
 //!
-//! The breaker measures the failure rate from a [withheld trip](super::partial) or a recovery on. Where failures are slow
-//! or successes are seconds apart, that rate also decides: only a run of failures that it cannot explain trips. It is
-//! updated only by successes, so an outage never becomes a part of it.
+//! The breaker starts to measure the failure rate at a [withheld trip](super::partial) or a recovery. Where failures
+//! are slow or successes are seconds apart, that rate also decides when to trip: only a run of failures that the rate
+//! cannot explain trips. The rate is updated only at a success, so an outage never becomes a part of it.
 //!
-//! That run is one with a chance below one in a million: 28 failures at a rate of 60 %, 62 at 80 %, and at most 132.
-//! The cluster needs as many pooled calls, failing at a rate halfway from the tolerated one to 100 %, plus its usual
+//! Such a run has a chance below one in a million: 28 failures at a rate of 60 %, 62 at 80 %, and at most 132. A
+//! cluster trip needs as many pooled calls, failing at a rate halfway from the tolerated one to 100 %, plus its usual
 //! margin.
 
 use std::time::Duration;
@@ -45,9 +45,10 @@ pub struct Tolerance {
 }
 
 impl Breaker {
-    /// Whether a partial failure may be tolerated: the policy allows it, and callers have no better instance to turn to.
-    /// A healthy sibling may be another operation, so for quick errors in steady traffic, only a proxy's counts as one.
-    /// Slow failures hold threads, so they need the limit on overdue calls.
+    /// Whether a partial failure may be tolerated: the policy allows it, and callers have no better instance to turn
+    /// to. A healthy sibling may be a different operation. So for quick errors in steady traffic, it counts as a better
+    /// instance only if a proxy balances between them. Slow failures hold threads, so they are tolerated only with the
+    /// limit on overdue calls.
     pub fn may_degrade(&self) -> bool {
         let are_slow = self.failures.are_slow();
         let is_replaceable = self.has_healthy_siblings && (self.is_balanced || are_slow || !self.traffic.is_steady());
@@ -66,7 +67,7 @@ impl Breaker {
         rate.and_then(|rate| rate.tolerated()).unwrap_or_default()
     }
 
-    /// Returns why the service shows as degraded, if it does. It does not while a ramp refuses calls.
+    /// Returns why the service shows as degraded, if it does. It does not while a ramp rejects calls.
     pub fn degradation(&self, now: MonoTime) -> Option<Reason> {
         let rate = self.measured(now).filter(|rate| rate.is_degraded)?;
         if self.ramp().is_some_and(|ramp| ramp.allowed_share() < Rate::ALL) {
@@ -109,7 +110,8 @@ impl Breaker {
         // A rate of quick errors does not explain a run of slow ones.
         let is_stale = is_stale || rate.is_slow && !was_slow && rate.run >= RUN_MIN;
         let is_calm = now.since(rate.failed_at) >= CALM && self.traffic.latest().next().is_none();
-        // The window still holds the failures, so only steady successes can take over from this rate.
+        // The window still holds the failures and would trip. So degraded mode ends only if steady successes withhold
+        // that trip instead.
         let is_replaced = self.policy.tolerates_before_trip() && self.traffic.is_steady();
         let has_ended = rate.is_degraded && !rate.is_slow && is_calm && is_replaced;
         let is_healthy = rate.is_known() && !rate.is_degraded && self.state.kind() == StateKind::Closed;
@@ -118,7 +120,7 @@ impl Breaker {
         }
     }
 
-    /// Returns the reason for a trip that remains once failures are tolerated.
+    /// Applies the tolerance of failures to `reason`. Returns the reason to trip that remains, if any.
     #[inline]
     pub(super) fn relax(&mut self, now: MonoTime, reason: Option<Reason>) -> Option<Reason> {
         if reason.as_ref().is_some_and(|reason| reason.is_of_failures() && self.outweighs(now, reason)) {
@@ -134,7 +136,7 @@ impl Breaker {
         reason.and_then(|reason| if reason.is_of_failures() { self.other_condition(now) } else { Some(reason) })
     }
 
-    /// Adds the rule that has deferred a trip, if one has.
+    /// Adds to `reason` the rule that has deferred the trip, if there is one.
     #[cold]
     pub(super) fn with_deferral(&self, now: MonoTime, reason: Reason) -> Reason {
         let tolerated = self.measured(now).and_then(FailureRate::tolerated);
@@ -207,7 +209,7 @@ const KNOWN: u64 = 40 * CALL;
 const BEGINS_AT: Rate = Rate::percent(30);
 const ENDS_BELOW: Rate = Rate::percent(15);
 
-/// From this failure rate on, only steady successes are worth the calls.
+/// From this failure rate on, the rate is not tolerated, and only steady successes prevent a trip.
 const USELESS: Rate = Rate::percent(90);
 pub(super) const USELESS_IF_SLOW: Rate = Rate::percent(75);
 
@@ -218,7 +220,8 @@ const EXPECTED: Rate = Rate::percent(80);
 const CERTAIN: u64 = 1_000_000_000_000;
 const BY_CHANCE: u64 = CERTAIN / 1_000_000;
 
-/// Quick failures are over after sixteen successes and this time, which outlasts a quota that is renewed every second.
+/// Quick failures count as over after sixteen successes and this time, which outlasts a quota that is renewed every
+/// second.
 const CALM: Duration = Duration::from_millis(1_500);
 
 /// The default `failure_threshold`.

@@ -1,15 +1,17 @@
 //! Decides when a service is probed before the wait in Open is over.
 //!
-//! A long wait is cheap for a service that is rarely called, and costs a busy one all its calls. So a service that had
-//! steady traffic is probed on a timer: about as often as in a cluster's opening after a quick failure, and in proportion
-//! to that traffic after a slow one. A timer gives each rejection a true retry time, and does not depend on how many calls
-//! the tiers above let through. For any service, ten rejected calls also earn a probe, and so does a peer's success.
+//! A long wait is cheap for a service that is rarely called, but costs a busy one all its calls. So a service that had
+//! steady traffic is probed on a timer. After a quick failure, probes are about as frequent as in a cluster trip. After
+//! a slow one, their rate is in proportion to that traffic. A timer gives each rejection an accurate retry time, and
+//! does not depend on how many calls the tiers above allow. For any service, ten rejected calls also earn a probe, and
+//! so does a peer's success.
 //!
 //! Without steady traffic, the timer starts after three seconds of rejections, or three seconds after the trip if calls
-//! ran in parallel. Those workers would otherwise all sleep for a wait that their own rejections end.
+//! ran in parallel. Those workers would otherwise all sleep through the full retry time, although their own rejections
+//! shorten the wait.
 //!
-//! A failed early probe does not reopen the breaker, so that an outage is not a stream of transitions. Two kinds of quick
-//! failure do not even start a pause, here or in an opening: see [`Breaker::excuse`].
+//! A failed early probe does not reopen the breaker, so that an outage is not a stream of transitions. Two kinds of
+//! quick failure do not even start a pause, here or in a cluster trip: see [`Breaker::excuse`].
 //!
 //! One kind is a lost connection after steady traffic, up to 100 times for each host and outage. The other is any quick
 //! error within 5 s of a sign that the service is back. Such a sign is a successful probe, or the first answer after
@@ -34,20 +36,20 @@ use crate::time::MonoTime;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct EarlyProbes {
     not_before: MonoTime,
-    /// Calls asked for since the last failure.
+    /// The calls that have arrived since the last failure.
     asked: u32,
     /// Trips and failed probes.
     failures: u32,
     pub(super) is_timed: bool,
-    /// Whether the success of a peer has earned the next one.
+    /// Whether the success of a peer has earned the next probe.
     pub(super) follows_peers: bool,
-    /// When a call last failed beside others in flight.
+    /// When a call last failed while others were in flight.
     parallel_at: Option<MonoTime>,
     /// The excused failures on connections that may have been dead.
     flushed: u32,
-    /// The latest successful probe, or else the first answer after refused connections.
+    /// The time of the latest successful probe, or else of the first answer after refused connections.
     answered_at: Option<MonoTime>,
-    /// Whether a failure was excused for that reason.
+    /// Whether a failure was excused because it came soon after `answered_at`.
     pub(super) are_mixed: bool,
 }
 
@@ -57,7 +59,7 @@ impl EarlyProbes {
         Self { not_before: until, ..Self::default() }
     }
 
-    /// Counts calls that were asked for during the wait. Returns when a probe may start, once one is earned.
+    /// Counts calls that arrive during the wait. Returns when a probe may start, once one is earned.
     pub(super) fn ask(&mut self, calls: u32) -> Option<MonoTime> {
         self.asked = self.asked.saturating_add(calls);
         (self.asked > REJECTIONS).then_some(self.not_before)
@@ -95,14 +97,14 @@ impl Breaker {
         now + least.map_or(wait, |least| least.max(pause).min(wait))
     }
 
-    /// The time since its latest failure, if a peer's success in that time would shorten its wait.
+    /// The time since the breaker's latest failure, if a peer's success in that time would shorten its wait.
     pub fn awaits_peers_for(&self, now: MonoTime) -> Option<Duration> {
         let is_waiting = matches!(self.state, State::Open { until } | State::HalfOpen { pace: Pace::Paused(until), .. } if now < until);
         Some(now.since(self.failed_at))
             .filter(|waited| is_waiting && self.switches.peer_probes && *waited >= PEER_PAUSE)
     }
 
-    /// Records such a success. Returns whether it has shortened the wait.
+    /// Records that a peer's call has succeeded. Returns whether that has shortened the wait.
     pub fn follow_peers(&mut self, now: MonoTime) -> bool {
         let is_earned = now >= self.early.not_before && self.earn_probe(now, REJECTIONS + 1);
         self.early.follows_peers |= is_earned;
@@ -119,8 +121,8 @@ impl Breaker {
         self.early.is_timed || self.demand.lasted(now) >= DEMAND_FOR && self.demand.rate(now) >= DEMAND_MIN
     }
 
-    /// The successes that end early probes. If calls are long, the first ends an outage of quick failures, because the
-    /// slowest of several can take many times as long.
+    /// The number of successful early probes that a recovery needs. If calls are long and the failures were quick, one
+    /// is enough, because the slowest of several probes can take many times as long.
     pub(super) fn successes_needed(&self) -> u64 {
         let verdict = self.policy.half_open.verdict;
         let is_long =
@@ -128,7 +130,7 @@ impl Breaker {
         if is_long && verdict == DEFAULT_VERDICT { 1 } else { verdict.probes() }
     }
 
-    /// Records a probe, also one of an opening.
+    /// Records the outcome of a probe, after a local trip or in a cluster trip.
     pub fn note_probe(&mut self, now: MonoTime, sample: Sample) {
         if sample.is_failure() {
             self.failed_at = now;
@@ -138,7 +140,7 @@ impl Breaker {
         }
     }
 
-    /// Returns whether a quick failure after a trip is left out, so that the next call follows at once.
+    /// Returns whether a quick failure after a trip is disregarded, so that the next call follows at once.
     ///
     /// - A lost connection may have died in its pool during the outage, and only a call removes it. That is bounded,
     ///   because a TCP proxy in front of a dead service resets every connection.
@@ -172,25 +174,29 @@ impl Breaker {
     }
 }
 
-/// Rejected calls that earn a probe. A script that checks the rejection after a trip still sees it.
+/// This many rejected calls earn a probe. It is high enough that a script that checks for a rejection after a trip
+/// still sees one.
 pub const REJECTIONS: u32 = 10;
 
-/// More than [`REFUSALS`], so that the timer adds few probes that hang. It serves callers that sleep.
+/// After a slow failure, the timer waits for as long as this many calls usually take. That is more than [`REJECTIONS`],
+/// so the timer adds few probes that hang. It is meant for callers that sleep instead of asking again.
 const CALLS_PER_SLOW_PROBE: u32 = 15;
 
-/// The pause doubles from that of a cluster's opening to the longest.
+/// The pause between probes starts as in a cluster trip, and doubles up to one of the maximums below.
 const PAUSE_FIRST: Duration = Duration::from_millis(100);
 const PAUSE_MAX: Duration = Duration::from_secs(1);
 const QUICK_PAUSE_MAX: Duration = Duration::from_millis(600);
 
-/// Peers may keep succeeding while this host alone cannot reach the service.
+/// The time after a failure before a peer's success earns a probe. Peers may keep succeeding while this host alone
+/// cannot reach the service.
 const PEER_PAUSE: Duration = Duration::from_secs(5);
 
-/// Rejected calls count as steady traffic after this long, from this many in 1,000 s.
+/// Rejected calls count as steady traffic once they have lasted this long, at a rate of at least [`DEMAND_MIN`] calls
+/// per 1,000 s.
 const DEMAND_FOR: Duration = Duration::from_secs(3);
 const DEMAND_MIN: u32 = 2_000;
 
-/// Workers that back off may need this long for the failures of a trip.
+/// How long a failure among parallel calls is remembered. Workers that back off may take this long to cause a trip.
 const PARALLEL_FOR: Duration = Duration::from_secs(15);
 
 /// The lost connections that a host excuses in one outage: PostgreSQL's default limit for all clients.

@@ -1,4 +1,4 @@
-//! The breaker's Ramping state, after its own Open, the cluster's, or an overload in Closed.
+//! The breaker's Ramping state, which follows a local trip, a cluster trip, or an overload in Closed.
 //!
 //! Calls are counted as in Closed, and any condition trips. The ramp (`core/src/recovery/ramp`) decides which calls are
 //! admitted.
@@ -19,7 +19,7 @@ use crate::recovery::ramp::{
 use crate::time::MonoTime;
 
 impl Breaker {
-    /// Counts an acquire while calls may be refused. `is_picked` means the client has already applied the share.
+    /// Counts an acquire while calls may be rejected. `is_picked` means the client has already applied the share.
     pub fn asked(&mut self, now: MonoTime, is_picked: bool, priority: Option<Priority>) {
         self.demand.asked(now, 1);
         let wanted = self.wanted(now);
@@ -93,7 +93,8 @@ impl Breaker {
 
     /// Starts an adaptive ramp from Closed. The policy's `ramp` applies only to recoveries.
     ///
-    /// If each call asks for a permit and several are in flight, their limit is enough, and the ramp needs no share.
+    /// If each call asks for a permit and several are in flight, the limit on calls in flight is enough, and the ramp
+    /// starts with a share of 100 %.
     pub fn ramp_for_overload(
         &mut self,
         now: MonoTime,
@@ -171,7 +172,8 @@ impl Breaker {
 
     fn enter_ramp(&mut self, now: MonoTime, start: RampStart, reason: Reason) -> Option<Notice> {
         self.empty();
-        // The quick failures of dead instances can displace the timeouts. One this long leaves the baseline as it is.
+        // The quick failures of dead instances can displace the timeouts among the latest failures, so assume a timeout
+        // if an overload is expected. It is long enough to leave the ramp's baseline unchanged.
         let expected = (now < self.overloaded_until).then(|| start.baseline.max(start.usual.p90) * 8);
         let timeout = self.failures.timeout().filter(|_| self.before.has_overloaded || expected.is_some()).or(expected);
         let ramp = match timeout.filter(|_| start.steps.is_none()) {
@@ -208,8 +210,9 @@ impl Breaker {
         }
     }
 
-    /// Whether a quick error is no reason to send less. That is so if calls failed before the ramp had built up any load,
-    /// as while the service ramps up a dependency of its own, or if they did not while it reached the full traffic.
+    /// Whether a quick error is no reason to send less. That is the case if calls already failed before the ramp had
+    /// built up any load, as when the service ramps up a dependency of its own. It is also the case if the ramp has
+    /// reached the full traffic without such failures.
     ///
     /// A burst, such as the writes of a job, counts as one failure. It would otherwise fill the ramp's small samples.
     fn is_unrelated_to_ramp(&mut self, now: MonoTime, failure: Sample) -> bool {
@@ -250,7 +253,7 @@ impl Breaker {
         } else {
             away
         };
-        // A late host need not test again what the service already handles.
+        // A host that recovers late need not test the load that the service already handles for its peers.
         let proven =
             Rate::of(ramp_inputs.allowed, ramp_inputs.demand).filter(|_| self.switches.warm_start && steps.is_none());
         let first = RampStart::first_share(cooled_for, ramp_inputs.demand, steps.as_deref());
@@ -297,8 +300,8 @@ impl Breaker {
     }
 }
 
-/// A service whose probes are as fast as its usual calls starts as after an outage of this length: at half of its traffic.
-/// Much faster probes may be cache hits, and show nothing.
+/// If a service's probes are as fast as its usual calls, its ramp starts as after an outage of this length: at half of
+/// its traffic. Much faster probes may be cache hits, and prove nothing.
 const WARM_OUTAGE: Duration = Duration::from_secs(2);
 
 /// Long enough for a queue to cause a trip with timeouts of 30 s, and to drain.

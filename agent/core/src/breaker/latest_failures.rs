@@ -9,15 +9,15 @@ use crate::calls::counts::Sample;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct LatestFailures {
     known: u32,
-    /// A bit for each failure that kept its caller waiting, the latest lowest.
+    /// A bit for each failure, set if it kept its caller waiting. The lowest bit is the latest failure.
     slow: u16,
-    /// The same for each timeout whose duration is known.
+    /// Like `slow`, but set for a timeout whose duration is known.
     timeouts: u16,
-    /// The same for each failure that came through no child.
+    /// Like `slow`, but set for a call to the service itself rather than to a child.
     direct: u16,
-    /// Whether the latest one did not reach the service.
+    /// Whether the latest failure did not reach the service, as with a refused connection.
     pub(super) was_refused: bool,
-    /// The longest duration of a timeout since there were none among them.
+    /// The longest duration of a timeout since `timeouts` was last empty.
     longest: Duration,
 }
 
@@ -44,7 +44,7 @@ impl LatestFailures {
         self.known > 0 && self.slow & 1 == 0
     }
 
-    /// Whether most were calls to the service itself.
+    /// Whether most failures were calls to the service itself rather than to its children.
     pub(super) fn are_direct(self) -> bool {
         2 * self.direct.count_ones() > self.known
     }

@@ -1,4 +1,4 @@
-//! Notices: events about a breaker, its openings, and the host itself.
+//! Notices: events about a breaker, its cluster trips, and the host itself.
 
 use std::time::Duration;
 
@@ -20,18 +20,18 @@ pub struct Transition {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Notice {
-    /// Its state changed.
+    /// The breaker's state changed.
     Changed(Transition),
     /// The share of its ramp changed.
     Share { share: Rate, why: StepCause },
-    /// It only measures, and a condition was crossed that would have tripped it.
+    /// The breaker is in MetricsOnly, and a condition holds that would have tripped it.
     Exceeded(Reason),
-    /// An event of its opening.
+    /// An event of its cluster trip.
     Cluster(ClusterNotice),
 }
 
 impl Notice {
-    /// The transition, if the breaker opens by it.
+    /// Returns the transition, if it opens the breaker.
     pub fn trip(&self) -> Option<&Transition> {
         match self {
             Self::Changed(change) if change.to == StateKind::Open => Some(change),
@@ -40,13 +40,13 @@ impl Notice {
     }
 }
 
-/// An event of an opening. If it changes how calls are admitted, a [`Notice::Changed`] follows.
+/// An event of a cluster trip. If it changes how calls are admitted, a [`Notice::Changed`] follows.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ClusterNotice {
-    /// The service entered an opening, possibly from another. `on_hearsay` means that none of the host's own calls had
-    /// failed.
+    /// The service entered a cluster trip, possibly from another one. `on_peer_reports` means that none of the host's
+    /// own calls had failed.
     Entered { number: u64, from: Option<u64>, how: WayIn, on_peer_reports: bool, judged: Judgement },
-    /// Its time in Open is over: claimed probes may go.
+    /// The Open phase is over, and claimed probes may be sent.
     HalfOpen { number: u64 },
     /// A probe was claimed and granted on this host.
     Probe { number: u64, probe: u32 },
@@ -54,24 +54,25 @@ pub enum ClusterNotice {
     ExtraProbe { number: u64 },
     /// A probe of this host came to an end.
     Probed { number: u64, probe: u32, good: bool },
-    /// It left the opening.
+    /// The service left the cluster trip.
     Left { number: u64, reason: Reason },
 }
 
+/// How a host entered a cluster trip.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum WayIn {
     /// The host decided by its own judgement, and knows of no earlier host.
     Started,
     /// The host decided by its own judgement, after other hosts.
     Joined,
-    /// The host followed enough peers that are in the opening.
+    /// The host followed enough peers that are in the cluster trip.
     Adopted,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum HostNotice {
-    /// It hears fewer than half of the others, or enough again.
+    /// The host now hears fewer than half of its peers (`true`), or enough of them again.
     Isolated(bool),
-    /// It fails where others do not, or does no longer.
+    /// The host's calls now fail where those of its peers succeed (`true`), or no longer do.
     Outlier(bool),
 }

@@ -34,7 +34,7 @@ impl Breaker {
         self.is_served(now) && !self.traffic.fails_severely() || self.blames_children(now)
     }
 
-    /// Whether it has also served calls since they would have caused one.
+    /// Whether failures are tolerated, and calls have still succeeded since the trip was withheld.
     pub fn works_in_part(&self, now: MonoTime) -> bool {
         self.has_outlasted_trip(now) && self.tolerates_failures(now)
     }
@@ -44,8 +44,8 @@ impl Breaker {
         self.traffic.success_gap().unwrap_or(SILENCE_MAX)
     }
 
-    /// Records that a trip was withheld, and starts degraded mode if the service's own calls fail. A parent leaves that to
-    /// its children, or one of them would forbid the retries of all.
+    /// Records that a trip was withheld, and starts degraded mode if the service's own calls fail. A parent leaves that
+    /// to its children, or one failing child would stop the retries of all.
     pub fn withhold_trip(&mut self, now: MonoTime) {
         if !self.is_served(now) {
             return;
@@ -68,7 +68,8 @@ impl Breaker {
         }
     }
 
-    /// Whether a failure rate consists of long timeouts, and would be tolerated after a trip. Their cause may have passed.
+    /// Whether a failure rate consists of long timeouts, and would be tolerated after a trip. The cause of such
+    /// timeouts may already have passed.
     fn may_be_outdated(&self, reason: &Reason) -> bool {
         let is_useful =
             matches!(*reason, Reason::Rate { part, total, .. } if !USELESS_IF_SLOW.is_reached_by(part, total));
@@ -87,12 +88,12 @@ impl Breaker {
         self.partial(now).is_some_and(|partial| partial.is_without_load)
     }
 
-    /// Whether failed probes may be a part of the service that is broken. After a proven quota, they are not.
+    /// Whether failed probes may mean that only a part of the service is broken. After a proven quota, they do not.
     pub(super) fn may_work_in_part(&self) -> bool {
         self.may_degrade() && !self.failures.are_slow() && self.quota_share.is_none()
     }
 
-    /// Continues after a trip, with what the probes have shown.
+    /// Resumes the tracking of traffic after a trip, with what the probes have shown.
     pub(super) fn resume_traffic(&mut self, now: MonoTime, are_probes_mixed: bool) {
         let is_partial = are_probes_mixed && self.may_work_in_part();
         self.traffic.resume(now, is_partial);
@@ -106,7 +107,7 @@ impl Breaker {
         self.partial = Some(PartialFailure { since: self.tripped_at(), latest: now, is_without_load: true });
     }
 
-    /// Records a call that is no probe.
+    /// Records a call that is not a probe.
     #[inline]
     pub(super) fn note_call(&mut self, now: MonoTime, sample: Sample) {
         self.traffic.record_call(now, sample.duration().unwrap_or_default());
@@ -134,7 +135,8 @@ impl Breaker {
         self.traffic.record_successes(now, 1);
     }
 
-    /// A threshold of the user's own trips first, even with `degraded_mode: on`. So does `deploy_failures`.
+    /// Whether steady successes may withhold a trip. A threshold that the user has configured takes precedence, even
+    /// with `degraded_mode: on`. So does `deploy_failures`.
     fn is_served(&self, now: MonoTime) -> bool {
         let is_deployed = self.policy.detection.is_some() && self.deployed(now).is_some();
         let is_allowed = self.policy.tolerates_before_trip() && !is_deployed || self.fails_without_load(now);

@@ -4,7 +4,8 @@
 //! that no fallback ever ran. Each failed probe is therefore followed by two rejections. A busy host has made those
 //! long before its next probe is due.
 //!
-//! A call that returns at its retry hint has waited, and may probe. If that was chance, later calls make up for it.
+//! A call that comes back at the time of its retry hint has waited, and may probe. If that timing was chance, later
+//! calls are rejected to make up for it.
 
 use std::time::Duration;
 
@@ -16,7 +17,7 @@ use crate::time::MonoTime;
 pub struct ProbeSpacing {
     /// The rejections that are still due if the latest probes fail.
     owed: u32,
-    /// When one of them failed.
+    /// When one of those probes failed.
     failed_at: Option<MonoTime>,
     /// Whether a rejection has given a retry hint since then.
     is_hinted: bool,
@@ -71,8 +72,8 @@ impl Breaker {
 
 const REJECTIONS_PER_PROBE: u32 = 2;
 
-/// How far a sleep may exceed its hint.
+/// How long after its retry hint a call still counts as having waited for it.
 const PUNCTUAL: Duration = Duration::from_millis(50);
 
-/// A restart is often over within this time, so every call may find out.
+/// Probes are not spaced in this first part of an outage, because a restart is often over by then.
 const SHORT_OUTAGE: Duration = Duration::from_secs(5);

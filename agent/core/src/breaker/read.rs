@@ -41,7 +41,8 @@ impl Breaker {
         }
     }
 
-    /// When its state next allows a call, if that is known. The short Open of an opening can end before a `Retry-After`.
+    /// When the state next allows a call, if that is known. The short Open phase of a cluster trip can end before a
+    /// `Retry-After` does.
     pub fn rejects_until(&self, now: MonoTime) -> Option<MonoTime> {
         match self.state {
             State::HalfOpen { pace: Pace::Paused(until), .. } => Some(until).filter(|until| *until > now),
@@ -64,7 +65,7 @@ impl Breaker {
         self.cause.as_deref()
     }
 
-    /// The text of a rejection. A reason that only describes the recovery follows the cause.
+    /// The text of a rejection. If `reason` only describes the recovery, the cause of the trip comes first.
     pub fn explain(&self, reason: &Reason) -> String {
         match self.cause().filter(|cause| *cause != reason && !reason.is_limit()) {
             Some(cause) => format!("{cause}; {reason}"),
@@ -72,7 +73,7 @@ impl Breaker {
         }
     }
 
-    /// The counts it judges by: the live window, or in HalfOpen the probes.
+    /// The counts that the breaker decides by: the current window, or in HalfOpen the probes.
     pub fn tally(&self, now: MonoTime) -> Tally {
         match &self.state {
             State::HalfOpen { probes, .. } => probes.clone(),
@@ -87,7 +88,7 @@ impl Breaker {
         if self.streak.failures == 0 || is_old() { 0 } else { self.streak.failures }
     }
 
-    /// Whether enough is left to trip without the calls that came through the child with this serial number.
+    /// Whether the breaker would still trip without the calls that came through the child with this serial number.
     pub fn fails_without(&self, now: MonoTime, child: u32, share: &Contribution) -> bool {
         let theirs = share.window.as_ref().filter(|_| share.streak.window_serial == self.streak.window_serial);
         let in_row = if share.streak.serial == self.streak.serial { share.streak.failures } else { 0 };

@@ -1,17 +1,17 @@
-//! Lets a request finish once the service has answered it.
+//! Lets a request make its remaining calls during a recovery, once one of its calls has succeeded.
 //!
-//! Rejecting its next call would waste the work of the earlier ones. Such a call is a probe or a call of the ramp like any
-//! other, so it takes the place of a new request, and a failed probe ends the exception for all requests.
+//! Rejecting its next call would waste the work of the earlier ones. Such a call is a probe or a call of the ramp like
+//! any other, so it is allowed instead of a new request's call. A failed probe ends the exception for all requests.
 //!
-//! A client states the age of its success, so the delay of that message can move the success past a failure that closely
-//! followed it. The call is then allowed, which costs one more probe.
+//! A client reports how long ago its call succeeded. If that message is delayed, the success can appear newer than a
+//! failure that closely followed it. The call is then allowed, which costs one more probe.
 
 use super::Breaker;
 use super::state::{State, StateKind};
 use crate::time::MonoTime;
 
 impl Breaker {
-    /// Whether the state makes an exception for a request whose call succeeded then.
+    /// Whether the state makes an exception for a request whose earlier call succeeded at `succeeded_at`.
     pub fn lets_finish(&self, now: MonoTime, succeeded_at: MonoTime) -> bool {
         let is_recovering = match self.state.kind() {
             StateKind::HalfOpen => self.retry_at(now).is_none(),

@@ -1,7 +1,7 @@
 //! The wait that a service asks for with `Retry-After`.
 //!
-//! One such answer may concern a single user or route, so it refuses nothing by itself. It sets the wait of a breaker
-//! that trips anyway, and holds back the probes of an opening.
+//! One such answer may concern a single user or route, so it causes no rejection by itself. It sets the wait of a
+//! breaker that trips anyway, and delays the probes of a cluster trip.
 
 use std::time::Duration;
 
@@ -28,12 +28,12 @@ impl Breaker {
         }
     }
 
-    /// Whether calls are refused or probed. A success may then be from before the wait was asked for.
+    /// Whether calls are rejected or probed. A success may then be from before the wait was asked for.
     fn is_waiting(&self) -> bool {
         matches!(self.state.kind(), StateKind::Open | StateKind::HalfOpen)
     }
 
-    /// As [`Breaker::retry_at`], but only while calls are refused.
+    /// As [`Breaker::retry_at`], but only while calls are rejected.
     pub fn waits_until(&self, now: MonoTime) -> Option<MonoTime> {
         self.retry_at(now).filter(|_| self.is_waiting())
     }

@@ -22,8 +22,9 @@ pub struct Snapshot {
     pub service: ServiceName,
     pub state: SnapshotState,
     pub reason: Option<Arc<str>>,
-    /// Consecutive openings that its backoff counts.
+    /// The number of consecutive trips that the backoff has counted.
     pub trips: u32,
+    /// The number of consecutive failures.
     pub row: u64,
     /// The sums of its window; empty for a parent.
     pub window: Counts,
@@ -37,7 +38,7 @@ pub struct Snapshot {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum SnapshotState {
     Closed,
-    /// Some or all calls were refused.
+    /// Some or all calls were rejected.
     Away {
         /// The remaining time in Open.
         left: Duration,

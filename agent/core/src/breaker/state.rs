@@ -20,7 +20,7 @@ pub enum State {
         /// When it ends without a verdict; `None` until the next probe, if all so far were cancelled.
         deadline: Option<MonoTime>,
         probes_in_flight: u64,
-        /// Probes that take longer than their lease: their callers still wait, and others may go in their place.
+        /// Probes that have outlived their lease. Their callers still wait, but other probes may start.
         overdue: u64,
         /// Probes whose answers were ignored.
         answered: u64,
@@ -32,18 +32,18 @@ pub enum State {
         fastest: Option<Duration>,
         pace: Pace,
     },
-    /// Calls are refused and then probed by all hosts together, in an opening that has a budget of probes.
+    /// A cluster trip: all hosts reject calls, and then probe with a shared budget.
     ClusterTrip {
         /// When probing may begin (inclusive); `None` once it has.
         open_until: Option<MonoTime>,
     },
     /// A growing share of the calls is admitted and counted.
     Ramping(Box<Ramp>),
-    /// Refused by an operator.
+    /// An override: all calls are rejected.
     ForcedOpen(LocalOverride),
-    /// Let through and not recorded, by an operator.
+    /// An override: calls are allowed and not recorded.
     Disabled(LocalOverride),
-    /// Recorded and never refused, by an operator.
+    /// An override: calls are allowed and recorded.
     MetricsOnly {
         local_override: LocalOverride,
         /// Whether a notice was already sent that a condition holds.
@@ -58,7 +58,7 @@ pub enum Pace {
     Once,
     /// It starts a pause, because the probes are early ones.
     Early,
-    /// The same, and one has failed. The next may start at this time.
+    /// Like `Early`, after a probe has failed. The next probe may start at this time.
     Paused(MonoTime),
 }
 
@@ -86,15 +86,15 @@ pub struct LocalOverride {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Action {
-    /// Refuse every call.
+    /// Reject every call.
     ForceOpen(LocalOverride),
     /// Let every call through and record nothing.
     Disable(LocalOverride),
-    /// Record and report, never refuse.
+    /// Record and report, never reject.
     MetricsOnly(LocalOverride),
-    /// Close now, automatic from then on.
+    /// Close now, and then work as usual.
     ForceClose(Option<Operator>),
-    /// As force-close, and forget the backoff.
+    /// Like `ForceClose`, and also reset the backoff.
     Reset(Option<Operator>),
     /// The service is being deployed.
     Deploy(LocalOverride),
@@ -141,7 +141,7 @@ impl State {
         }
     }
 
-    /// When refused calls may be tried again, if known.
+    /// When rejected calls may be tried again, if known.
     pub fn open_until(&self) -> Option<MonoTime> {
         match self {
             Self::Open { until } => Some(*until),

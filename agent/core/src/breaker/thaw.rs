@@ -1,11 +1,13 @@
-//! Recognizes the end of a freeze, which needs no ramp.
+//! Recognizes a *thaw*: the end of a freeze, in which a service stopped answering and then resumed. It needs no ramp.
 //!
-//! A service that answers a call from its silence has not restarted, so it is still warm. If it answers a much newer call
-//! right behind that one, it has no queue either. An overload ends in the same way, but it begins with late answers,
-//! whereas a freeze begins abruptly. Few hosts have a call in flight at that moment, so they tell the others.
+//! A service that answers a call that was sent during the freeze has not restarted, so it is still warm. If it answers
+//! a much newer call right after that one, it has no queue either. An overload ends in the same way, but it begins with
+//! late answers, whereas a freeze begins abruptly. Few hosts have a call in flight at that moment, so they tell the
+//! others.
 //!
-//! A freeze also stops all calls at once. If only some hang, as those of one route, they take the service's threads one by
-//! one, and the same answers follow whenever a few threads come free. Full traffic would take those again.
+//! A freeze also stops all calls at once. If only some hang, such as those of one route, they take the service's
+//! threads one by one, and the same pattern of answers appears whenever a few threads come free. Full traffic would
+//! take those threads again, so that case is not a thaw.
 
 use std::time::Duration;
 
@@ -18,10 +20,11 @@ use crate::time::MonoTime;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Thaw {
     phase: Phase,
-    /// The end of the latest answer, and its start.
+    /// When the latest answered call ended, and when it began.
     answered_at: MonoTime,
     asked_at: MonoTime,
-    /// The longest that a call waited while others still succeeded, of those that have failed in this silence.
+    /// Among the calls that have failed since the answers stopped, the longest time that one waited while other calls
+    /// still succeeded.
     overtaken_for: Duration,
     cleared_at: Option<MonoTime>,
 }
@@ -31,14 +34,14 @@ enum Phase {
     #[default]
     NoFreeze,
     Silent,
-    /// Answers follow each other at the usual speed, from that of a call which began then.
+    /// Answers follow each other at the usual speed. The oldest of their calls began at this time.
     Clearing(MonoTime),
-    /// This host's own calls have not shown it.
+    /// This host's own calls have not shown a thaw, but a peer may still report one.
     Undecided,
 }
 
 impl Breaker {
-    /// Notes whether a trip from Closed may be a freeze. One that follows a thaw refutes it.
+    /// Records whether a trip from Closed may be a freeze. If the service fails again soon after a thaw, it is not one.
     pub fn suspect_freeze(&mut self, now: MonoTime) {
         let Thaw { answered_at, asked_at, cleared_at, .. } = self.thaw;
         let is_abrupt = answered_at.since(asked_at) <= self.usual_speed();
@@ -85,7 +88,7 @@ impl Breaker {
         };
     }
 
-    /// Takes this host's finding or a peer's, unless the local failures were not those of a freeze.
+    /// Records a thaw that this host or a peer has seen, unless the local failures were not those of a freeze.
     pub fn note_thaw(&mut self, now: MonoTime) {
         let has_failed_quickly = self.failures.is_latest_quick() && !self.failures.are_slow();
         let is_partial = self.thaw.overtaken_for > (self.usual_speed() * STUCK).max(TAIL);
@@ -108,7 +111,7 @@ impl Breaker {
     }
 }
 
-/// A call that takes this many times the usual limit was stuck.
+/// A call that takes this many times `usual_speed` was stuck.
 const STUCK: u32 = 2;
 
 /// A freeze also catches the slowest calls of a fast service, which may have run for this long.

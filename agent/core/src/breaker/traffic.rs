@@ -1,4 +1,4 @@
-//! Whether a service has steady successes, and whether they continue.
+//! Tracks whether a service has steady successes, and whether they continue.
 //!
 //! A share of failures cannot tell a dead service from one with a broken route, because retries raise it at will. The
 //! time without a success can.
@@ -19,13 +19,15 @@ pub(super) struct Traffic {
     failing_since: Option<MonoTime>,
     /// The first and the latest of the failures since they last paused for [`BURST_PAUSE`].
     burst: [MonoTime; 2],
-    /// A period begins with a success, and lasts until the first one after [`PERIOD`].
+    /// The number of periods so far. A period begins with a success, and lasts until the first success after
+    /// [`PERIOD`].
     periods: u8,
     period_began: MonoTime,
     period_successes: u32,
     /// The recent mean time between two successes, in microseconds.
     interval_us: u32,
-    /// A bit for each of the last sixteen calls that was such a failure, the latest lowest.
+    /// A bit for each of the last sixteen calls, set if it was a failure of this severity. The lowest bit is the latest
+    /// call.
     mild: u16,
     severe: u16,
 }
@@ -38,7 +40,7 @@ pub(super) enum Severity {
 }
 
 impl Traffic {
-    /// Records a call that is no probe, before its outcome. After a pause, earlier calls no longer count.
+    /// Records a call that is not a probe, before its outcome. After a pause, earlier calls no longer count.
     #[inline]
     pub(super) fn record_call(&mut self, now: MonoTime, took: Duration) {
         if now > self.called_at + PAUSE_MAX + took {
@@ -74,8 +76,9 @@ impl Traffic {
         now.since(first) < BURST_MAX && now.since(latest) < (usual / 2).min(BURST_PAUSE) && !have_successes_stopped
     }
 
-    /// Continues after a trip, which is no pause. A service that `works_in_part` counts as steady at once. One that was
-    /// not yet steady keeps its periods through a short trip, or a burst of failures each second would trip it forever.
+    /// Resumes after a trip, which does not count as a pause. A service that `works_in_part` counts as steady at once.
+    /// One that was not yet steady keeps its periods through a short trip, or a burst of failures each second would
+    /// trip it forever.
     pub(super) fn resume(&mut self, now: MonoTime, works_in_part: bool) {
         let Self { succeeded_at, interval_us, periods, period_began, period_successes, .. } = *self;
         let resumed = Self { called_at: now, succeeded_at, period_began: now, interval_us, ..Self::default() };
@@ -97,7 +100,7 @@ impl Traffic {
         self.is_steady() && self.silence(now).is_none() && now.since(self.called_at) <= PAUSE_MAX
     }
 
-    /// Set once the successes have stopped.
+    /// Returns how long calls have only failed, once that is long enough to say that the successes have stopped.
     pub(super) fn silence(&self, now: MonoTime) -> Option<Deferral> {
         let limit = self.success_gap().unwrap_or_default().max(SILENCE);
         let lasted = now.since(self.failing_since?);
@@ -144,7 +147,7 @@ impl Traffic {
 /// that once in three hours.
 pub(super) const SILENCE: Duration = Duration::from_secs(5);
 
-/// Rarer successes get the time that this many of them took, within a limit.
+/// Where successes are rarer, the silence must last as long as this many of them usually take, up to [`SILENCE_MAX`].
 const MISSED_SUCCESSES: u32 = 8;
 pub(super) const SILENCE_MAX: Duration = Duration::from_secs(15);
 
@@ -152,8 +155,8 @@ pub(super) const SILENCE_MAX: Duration = Duration::from_secs(15);
 const STEADY_PERIODS: u8 = 4;
 const PERIOD: Duration = Duration::from_secs(1);
 
-/// Failures that last longer than a burst may be those of an overload. The pause is longer than their gaps, and shorter
-/// than that of a job that runs twice a second.
+/// Failures that last longer than [`BURST_MAX`] may be those of an overload. [`BURST_PAUSE`] is longer than the gaps
+/// between such failures, and shorter than the pause of a job that runs twice a second.
 const BURST_MAX: Duration = Duration::from_millis(500);
 const BURST_PAUSE: Duration = Duration::from_millis(300);
 

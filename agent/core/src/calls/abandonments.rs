@@ -1,7 +1,7 @@
-//! A run of abandoned calls, which shows a hang even if each caller waited only briefly.
+//! Detects a hang from a run of abandoned calls, even if each caller waited only briefly.
 //!
-//! One short wait proves nothing: the caller may have cancelled a slow query. It counts once most calls have been abandoned
-//! for a while. A wait that barely exceeds the usual latency needs more evidence: a [`Silence`].
+//! One short wait proves nothing: the caller may have cancelled a slow query. It counts once most calls have been
+//! abandoned for a while. A wait that barely exceeds the usual latency needs more evidence: a [`Silence`].
 //!
 //! So a few cancelled queries trip nothing, but a hang trips although its callers leave early or have tight timeouts.
 
@@ -40,7 +40,7 @@ impl Abandonments {
     }
 }
 
-/// The calls that were abandoned after the usual latency since the latest answer.
+/// The calls since the latest answer that were abandoned after waiting longer than the usual latency.
 ///
 /// Where callers leave early, only fast calls are answered, so such calls are common. A hang is a silence that has many
 /// more of them than usual.
@@ -61,7 +61,7 @@ impl Silence {
         self.calls = self.calls.saturating_add(calls.try_into().unwrap_or(u16::MAX));
     }
 
-    /// Ends the silence. One that showed a hang does not become usual.
+    /// Ends the silence. If it was long enough for a hang, it is left out of the usual length.
     #[inline]
     pub fn record_answer(&mut self) {
         let added = if self.is_long() { 0 } else { self.calls };
@@ -79,10 +79,11 @@ impl Silence {
     }
 }
 
-/// If answers come by chance, a silence is this many times as long as the mean once in millions.
+/// The number of silences in the moving sum. If answers come at random, only one silence in millions is this many times
+/// as long as the mean.
 const SILENCES_KEPT: u16 = 16;
 
-/// A healthy service may pause for 400 ms.
+/// The shortest wait or run that can show a hang, because a healthy service may pause for 400 ms.
 pub const LONG_WAIT: Duration = Duration::from_millis(450);
 
 const LONG_RUN: Duration = Duration::from_secs(2);

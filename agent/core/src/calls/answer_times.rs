@@ -1,11 +1,12 @@
 //! Recent response times, used to tell a hanging service from an impatient caller.
 //!
 //! An abandoned call alone proves nothing: a user may leave, and one of two hedged calls is always dropped. It counts
-//! as a timeout if it lasted several times the usual latency. That is the third longest of the last sixteen answers, so
-//! two outliers change nothing, but one long call in five is usual. While few answers are known, the caller must have
-//! waited at least a tenth of a second. A closed breaker counts a short wait only within a [run](super::abandonments).
+//! as a timeout if it lasted several times the usual latency. Here the usual latency is the third longest of the last
+//! sixteen answers. So two outliers change nothing, but if one call in five is long, long calls are usual. While few
+//! answers are known, the caller must have waited at least a tenth of a second. A closed breaker counts a short wait
+//! only within a [run](super::abandonments).
 //!
-//! Clients report how long a call took with its permit, and for other calls once in a while.
+//! Clients report the duration of each call that has a permit, and of other calls once in a while.
 //!
 //! A service that gives up on a dependency returns many slow errors together. If newer calls have succeeded meanwhile,
 //! the first 2 s of these errors count neither as consecutive failures nor towards a cluster-wide trip.
@@ -129,7 +130,7 @@ impl AnswerTimes {
         self.usual_times(SEVERAL)
     }
 
-    /// It needs enough answers that outliers cannot decide it.
+    /// Returns the median, if there are enough answers that outliers cannot decide it.
     pub fn median(&self) -> Option<Duration> {
         let (sorted, known) = self.sorted();
         (known > SLOW_ONES).then(|| Duration::from_micros(sorted[(known - 1) / 2].into()))
@@ -158,10 +159,12 @@ const KEPT: usize = 16;
 /// How many of them are treated as outliers.
 const SLOW_ONES: usize = 2;
 
-/// The timeouts of a burst that count. A service that leaves most of its calls unanswered still exceeds 50 %.
+/// How many timeouts of a burst are counted. A service that leaves most of its calls unanswered still exceeds a failure
+/// rate of 50 %.
 pub const BURST: u32 = 3;
 
-/// Of two hedged calls the slower one is dropped after twice the usual time or so, and three times is more than that.
+/// The multiple of the usual latency from which an abandoned call is a timeout. The slower of two hedged calls is
+/// dropped after about twice the usual latency, and must not count.
 const SEVERAL: u32 = 3;
 
 /// The shortest wait that counts while there are few samples: people perceive anything faster as immediate.

@@ -1,4 +1,4 @@
-//! What one child has put into the window of one of its ancestors, so that it can be taken out again.
+//! Records what one child has added to the window of an ancestor, so that it can be removed again.
 //!
 //! Paths are judged deepest first. When a child trips, its outcomes leave its ancestors' windows, so that one dead
 //! instance cannot open the whole service. For a time window the contribution is a second window of the same shape; in
@@ -17,7 +17,7 @@ pub struct Contribution {
     pub window: Option<TimeWindow>,
     /// The ancestor's streak and window serials, with the child's failures in that streak.
     pub streak: Streak,
-    /// Its part in the ancestor's report.
+    /// The child's part of the spans that the ancestor reports to peers.
     pub spans: Option<Box<OwnSpans>>,
 }
 

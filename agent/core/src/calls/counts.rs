@@ -1,7 +1,8 @@
-//! What a window adds up: one call boiled down to a [`Sample`], and sums of them.
+//! The values that a window adds up: a [`Sample`] for each call, and sums of samples.
 //!
-//! A count window keeps the last N samples, so a sample has what a condition can ask about and no more: twenty bytes. Sums are 64 bits wide and every counter of a sample is subtracted when it leaves (resilience4j once forgot one
-//! when a bucket was reused, and reported negative counts).
+//! A count window keeps the last N samples, so a sample has only what a condition can test, in twenty bytes. Sums are
+//! 64 bits wide, and every counter of a sample is subtracted when it leaves the window. (resilience4j once forgot one
+//! when a bucket was reused, and reported negative counts.)
 
 use std::borrow::Cow;
 use std::time::Duration;
@@ -17,14 +18,15 @@ pub struct Sample {
     flags: u8,
     /// An index into the policy's conditions by kind, or [`NO_KIND`].
     kind: u8,
-    /// How many calls it stands for.
+    /// The number of calls that the sample represents.
     calls: u16,
     /// Microseconds, or [`NO_DURATION`].
     duration_us: u32,
     pub lineage: Lineage,
 }
 
-/// Through which children of a service a call came: serial numbers, never used twice, nearest child first; 0 for none.
+/// The serial numbers of the children through which a call came, nearest child first, or 0 for none. A serial number is
+/// never reused.
 pub type Lineage = [u32; SEGMENTS_BELOW_MAX];
 
 /// What a reported call means to a breaker.
@@ -42,14 +44,14 @@ pub enum Classified {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Counts {
     pub total: u64,
-    /// Failed ones: failures, timeouts, throttled.
+    /// Failures, timeouts and throttled calls.
     pub failed: u64,
-    /// Those longer than the slow limit.
+    /// Calls that took longer than `slow_call_duration`.
     pub slow: u64,
     pub timeouts: u64,
-    /// Failed ones that were the host's own fault.
+    /// Failed calls that were the host's own fault.
     pub host_faults: u64,
-    /// Those whose duration is known.
+    /// Calls whose duration is known.
     pub timed: u64,
     /// The sum of these durations in microseconds.
     pub duration_us: u64,
@@ -85,7 +87,7 @@ impl Streak {
 }
 
 impl Sample {
-    /// What `call` means under `policy`.
+    /// Classifies `call` under `policy`.
     pub fn judge(policy: &Policy, call: &Call) -> Classified {
         let outcome = policy.classify(call);
         let mut flags = match outcome {
@@ -111,7 +113,7 @@ impl Sample {
         Classified::Counts(Self { flags, kind, calls: 1, duration_us, lineage: Lineage::default() })
     }
 
-    /// A probe whose lease ran out: a failure of unknown length.
+    /// Returns the sample of a probe whose lease has expired: a failure of unknown duration.
     pub fn lease_over(lineage: Lineage) -> Self {
         Self { flags: FAILED, kind: NO_KIND, calls: 1, duration_us: NO_DURATION, lineage }
     }
@@ -248,7 +250,7 @@ impl Tally {
         self.kinds.get(index).copied().unwrap_or(0)
     }
 
-    /// Adds a call, or as many as the sample stands for.
+    /// Adds the calls that the sample represents.
     pub fn add(&mut self, sample: Sample) {
         self.counts.add(sample);
         if let Some(count) = self.kinds.get_mut(usize::from(sample.kind)) {
@@ -256,7 +258,7 @@ impl Tally {
         }
     }
 
-    /// Takes away what was added before.
+    /// Removes a sample that was added before.
     pub fn take(&mut self, sample: Sample) {
         let mut one = Counts::default();
         one.add(sample);
@@ -280,8 +282,8 @@ impl Tally {
     }
 }
 
-/// Returns the most specific of the policy's kinds: a refused connection counts as such where that has a condition, and
-/// not as `connect`.
+/// Returns the index of the most specific of the policy's kinds that matches the call. For example, a refused
+/// connection counts under its own kind if that has a condition, and not under `connect`.
 fn kind_index(policy: &Policy, call: &Call) -> u8 {
     let kinds = &policy.conditions.kinds;
     let meant = kinds.iter().enumerate().filter(|(_, condition)| call.is_of(&condition.kind));
@@ -304,17 +306,18 @@ const HOST_FAULT: u8 = 16;
 const UNORDERED: u8 = 32;
 const UNREACHABLE: u8 = 64;
 
-/// Most calls restored into a window after a restart. They are replayed one by one, and more hardly change the rates.
+/// The most calls that are restored into a window after a restart. They are replayed one by one, and more would hardly
+/// change the rates.
 const KEPT_MAX: u64 = 1_000;
 
-/// No kind of its own: no policy has so many ([`crate::policy::KINDS_MAX`]).
+/// Marks a sample that matches none of the policy's kinds. No policy has this many ([`crate::policy::KINDS_MAX`]).
 const NO_KIND: u8 = u8::MAX;
 
 const NO_DURATION: u32 = u32::MAX;
 
-/// Longest duration an average counts, about 71 minutes: four bytes instead of eight in every sample of a count
-/// window. Whether the call was slow is judged before it is cut to this.
+/// The longest duration that counts in an average, about 71 minutes. With this cap, each sample of a count window needs
+/// four bytes for it instead of eight. Whether a call was slow is decided before the cap is applied.
 const DURATION_US_MAX: u32 = NO_DURATION - 1;
 
-/// The longest duration an average counts, and so the longest it can be.
+/// The longest duration that counts in an average, and so the highest possible average.
 pub const AVERAGE_MAX: Duration = Duration::from_micros(DURATION_US_MAX as u64);

@@ -1,7 +1,7 @@
-//! The rate of acquires for a service, whether granted or refused.
+//! The rate of acquires for a service, whether granted or rejected.
 //!
-//! Counted only while calls may be refused: outcomes say nothing of the demand then. Sixteen half seconds, so that a
-//! demand that has changed during an outage is known before the service comes back.
+//! It is counted only while calls may be rejected, because outcomes then say nothing about the demand. It covers
+//! sixteen half seconds, so that a demand that has changed during an outage is known before the service comes back.
 
 use std::time::Duration;
 
@@ -25,7 +25,7 @@ impl Demand {
         *newest = newest.saturating_add(calls);
     }
 
-    /// The time since counting began, which it does anew after eight seconds without a call.
+    /// The time since counting began. Counting restarts after eight seconds without a call.
     pub fn lasted(&self, now: MonoTime) -> Duration {
         now.since(self.since)
     }

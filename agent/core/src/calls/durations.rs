@@ -1,10 +1,10 @@
-//! How long calls took: a histogram whose quantiles are at most 2 % off, and which adds up across hosts.
+//! A histogram of call durations. Its quantiles are at most 2 % off, and the histograms of several hosts can be added.
 //!
 //! Each power of two has 32 buckets of one width, so a bucket is at most 1/32 of its values wide and its middle at most
 //! 1/64 away from them. It counts microseconds, and caps durations at 71 minutes.
 //!
-//! A service has about ten of these, which makes them the largest part of its memory. So a count takes only as many bytes
-//! as the largest one needs.
+//! A service has about ten of these, which makes them the largest part of its memory. So a count takes only as many
+//! bytes as the largest one needs.
 
 use std::ops::Range;
 use std::time::Duration;
@@ -31,7 +31,8 @@ impl Durations {
         }
     }
 
-    /// The non-empty buckets: a duration in each, and the number of its calls. Noting them rebuilds the histogram.
+    /// The non-empty buckets: a duration in each, and the number of its calls. Passing them to [`Durations::note`]
+    /// rebuilds the histogram.
     pub fn buckets(&self) -> impl Iterator<Item = (Duration, u32)> {
         self.counts_from(0).map(|(bucket, count)| (middle_of(bucket), count))
     }
@@ -40,7 +41,7 @@ impl Durations {
         self.total
     }
 
-    /// Returns the number of calls that took longer.
+    /// Returns the number of calls that took longer than `limit`.
     pub fn above(&self, limit: Duration) -> u64 {
         self.counts_from(bucket_of(limit) + 1).map(|(_, count)| u64::from(count)).sum()
     }
@@ -103,7 +104,7 @@ impl Durations {
         }
     }
 
-    /// The bucket must be kept, and the count must fit.
+    /// Stores a count. The bucket must already be allocated, and the count must fit the current scale.
     fn set(&mut self, bucket: usize, count: u32) {
         let (at, bytes) = ((bucket - usize::from(self.first)) << self.scale, count.to_le_bytes());
         match self.scale {

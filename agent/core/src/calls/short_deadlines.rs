@@ -1,8 +1,8 @@
-//! Whether a service has callers whose deadlines are too short for any answer.
+//! Detects that a service has callers whose deadlines are too short for any answer.
 //!
-//! A limit on connecting also ends calls early, but then nothing else succeeds. Once such timeouts have lasted beside
-//! successes, they are known to come from the callers. They then say nothing in an outage either, where they would fail
-//! most probes of a service that has recovered.
+//! A connect timeout also ends calls early, but then no other call succeeds. Once early timeouts have continued while
+//! other calls succeeded, they are known to come from the callers. They are then disregarded in an outage too, where
+//! they would fail most probes of a service that has recovered.
 
 use std::time::Duration;
 
@@ -25,7 +25,7 @@ impl ShortDeadlines {
         self.failed_at = now;
     }
 
-    /// Whether they have lasted beside successes, and other calls still show the state of the service.
+    /// Whether early timeouts have continued alongside successes, and other calls still show the state of the service.
     pub fn are_known(&self, now: MonoTime, succeeded_at: MonoTime) -> bool {
         self.since(now).is_some_and(|since| succeeded_at > since + BESIDE_MIN)
             && now.since(succeeded_at.max(self.failed_at)) < PAUSE_MAX
@@ -36,7 +36,8 @@ impl ShortDeadlines {
     }
 }
 
-/// An earlier success may have had its connection before the timeouts began, or was reported late.
+/// A success must come this long after the first early timeout. An earlier one may have had its connection before the
+/// timeouts began, or may have been reported late.
 const BESIDE_MIN: Duration = Duration::from_secs(2);
 
 /// Twice the first wait for a probe.

@@ -1,15 +1,16 @@
 //! A host's own calls over the seven trailing spans that it reports to peers, and how such a report ages.
 //!
-//! Spans grow by four (16 ms to 65 s), so one of them fits a service that is called a thousand times a second and one
-//! that is called once a minute. Each is kept as the five newest buckets of a quarter span. Trailing is exact but for
-//! the oldest bucket, of which a part is within the span: it counts by that part, rounded. (Leaving it out would lose
-//! an eighth of the calls on average, and a host would seem to fall short of the rate it publishes.)
+//! Each span is four times as long as the previous one (16 ms to 65 s). So one of them fits a service that is called a
+//! thousand times a second, and another a service that is called once a minute. Each is kept as the five newest buckets
+//! of a quarter span. The counts are exact except for the oldest bucket, which is only partly within the span and
+//! counts by that part, rounded. (Leaving it out would lose an eighth of the calls on average, and a host would seem to
+//! fall short of the rate it publishes.)
 //!
-//! All buckets lie on whole multiples of a tick of 4 ms, the shortest bucket, and a span's bucket is the next shorter
-//! span: so a longer span always holds at least what a shorter one does, and a call is only added to the count of the
-//! present tick. That goes into the seven spans when the tick is over; reads add it to a copy.
+//! All buckets are aligned to a tick of 4 ms, the shortest bucket, and a span's bucket is as long as the next shorter
+//! span. So a longer span always holds at least what a shorter one does. A call is only added to the count of the
+//! current tick. That count goes into the seven spans when the tick is over, and reads add it to a copy.
 //!
-//! **Invariant:** 296 bytes, nothing on the heap: there is one for each of 10,000 services.
+//! **Invariant:** [`OwnSpans`] takes 296 bytes and nothing on the heap, because each of 10,000 services may have one.
 //!
 //! A report ages in transit and in storage. At age `a`, the known calls of the trailing span `s` are those that were in
 //! the span `s - a` when the report was made. [`aged`] approximates them by the next longer reported span. So a span
@@ -27,7 +28,7 @@ use crate::time::MonoTime;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Span {
     pub calls: u32,
-    /// Failed ones, less those that were the host's own fault.
+    /// The failed calls, except those that were the host's own fault.
     pub failed: u32,
 }
 
@@ -55,7 +56,7 @@ impl OwnSpans {
         self.pending = self.pending + calls;
     }
 
-    /// The calls of the spans that end now. A longer one holds at least as many of both.
+    /// The calls of the spans that end now. A longer span holds at least as many calls and failures.
     pub fn counted(&self, now: MonoTime) -> Spans {
         let rolled = self.rolled(tick_of(now));
         let mut longest = Span::default();
@@ -78,10 +79,12 @@ impl OwnSpans {
         }
     }
 
-    /// How often the host calls the service: calls per 1,000 s with four significant bits, so that it changes less often.
+    /// How often the host calls the service, in calls per 1,000 s. It has four significant bits, so that it changes
+    /// less often.
     ///
-    /// It is the mean over the longest span; or, as an agent that has just started would seem idle for a minute, over
-    /// the time since the first call in it. Four calls are left out of that: so few do not establish a rate.
+    /// It is the higher of two means: over the longest span, and over the time since the first call in that span.
+    /// Without the second, an agent that has just started would seem idle for a minute. The second leaves out four
+    /// calls, because so few do not establish a rate.
     pub fn rate(&self, now: MonoTime) -> u32 {
         let rolled = self.rolled(tick_of(now));
         let over = |calls: u32, time: Duration| u64::from(calls) * 1_000_000 / millis(time);
@@ -126,7 +129,7 @@ impl OwnSpans {
     /// The calls of a span, as of the present tick.
     fn trailing(&self, index: usize) -> Span {
         let [within @ .., oldest] = &self.spans[index];
-        // How far the newest bucket has come, in ticks: as much of the oldest one is no longer in the span.
+        // The oldest bucket has left the span by as many ticks as the newest bucket has advanced.
         let width = 1_u64 << (2 * index);
         let left = width - (self.tick & (width - 1));
         let part = |count: u32| {
@@ -153,7 +156,7 @@ impl OwnSpans {
         for (index, buckets) in self.spans.iter_mut().enumerate() {
             let passed = (tick >> (2 * index)) - (self.tick >> (2 * index));
             if passed == 0 {
-                // No longer bucket has ended either.
+                // The buckets of the longer spans have not ended either.
                 break;
             }
             pass(buckets, passed);
@@ -169,7 +172,7 @@ impl OwnSpans {
     }
 }
 
-/// The same calls as they look `age` later; nothing from the longest span on.
+/// Returns the spans as they count `age` later. They are all empty once `age` reaches the longest span.
 pub fn aged(spans: &Spans, age: Duration) -> Spans {
     std::array::from_fn(|index| aged_span(spans, index, age))
 }

@@ -1,4 +1,5 @@
-//! Spaces calls at a rate that may change. Calls with priority may overdraw it, which delays the others.
+//! A token bucket, which spaces calls at a rate that may change. Calls with priority may overdraw it, which delays the
+//! others.
 
 use std::time::Duration;
 
@@ -6,7 +7,7 @@ use crate::time::MonoTime;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct TokenBucket {
-    /// Both in billionths of a call.
+    /// The balance and the allowed overdraft are in billionths of a call.
     balance: i64,
     overdraft: i64,
     filled_at: MonoTime,
@@ -34,10 +35,10 @@ impl TokenBucket {
 
 const CALL: i64 = 1_000_000_000;
 
-/// A waiting call asks at least this often, so it loses no token.
+/// How long unused tokens are kept. A waiting call asks at least this often, so it loses no token.
 const SAVED: Duration = Duration::from_millis(100);
 
-/// Enough for random arrivals.
+/// The overdraft is the tokens of this time, which is enough for calls that arrive at random.
 const OVERDRAFT: Duration = Duration::from_millis(250);
 const OVERDRAFT_MIN: i64 = 4 * CALL;
 

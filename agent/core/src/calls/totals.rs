@@ -10,7 +10,7 @@ use crate::outcome::Outcome;
 pub struct Totals {
     pub granted: u64,
     pub rejected: u64,
-    /// Calls let through that a fully enforced policy would have refused.
+    /// Calls that were allowed, but that a fully enforced policy would have rejected.
     pub would_reject: u64,
     pub dropped: u64,
     /// Calls reported without a permit.
@@ -52,7 +52,7 @@ impl OutcomeCounts {
             Outcome::Timeout => &mut self.timed_out,
             Outcome::Throttled => &mut self.throttled,
             Outcome::Ignored => &mut self.ignored,
-            // They did not happen.
+            // These calls have no outcome to count.
             Outcome::Cancelled | Outcome::Abandoned => return,
         };
         *count += u64::from(calls);

@@ -15,7 +15,7 @@ impl<T: Copy + Default, const N: usize> Trailing<T, N> {
         &mut self.slices[0]
     }
 
-    /// All, the newest first.
+    /// Returns all slices, the newest first.
     pub fn all(&self) -> &[T; N] {
         &self.slices
     }

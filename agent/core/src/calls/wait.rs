@@ -4,12 +4,12 @@ use std::time::Duration;
 
 use crate::time::MonoTime;
 
-/// In the order of priority.
+/// How long a call can wait. The variants are in the order of their priority, the highest first.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum WaitClass {
     #[default]
     Immediate,
-    /// A request that waits through a pause.
+    /// The call can wait through a short pause.
     Brief,
     Job,
 }
@@ -22,7 +22,7 @@ pub struct Wait {
 }
 
 impl Wait {
-    /// Whether the client asks again after a refusal, which is then no rejection.
+    /// Whether the client asks again after a refusal, so that the refusal is not a rejection.
     #[inline]
     pub fn is_attempt(self) -> bool {
         self.class != WaitClass::Immediate

@@ -1,15 +1,17 @@
 //! Sliding windows: the calls over which rates are taken.
 //!
-//! A **time window** is N equal buckets on whole multiples of their width: an event at t belongs to bucket
-//! floor(t / width), and live are the current bucket and the N - 1 before it. A running sum makes reading cheap; buckets
-//! are dropped on reading as well as on writing, so a window that nobody writes to empties by itself. Bucket numbers
-//! are 64 bits, and a gap of any length costs N steps at most (linkerd once wedged on a 32-bit step count).
+//! A **time window** is N equal buckets, aligned to multiples of their width. An event at time t belongs to bucket
+//! floor(t / width), and the window holds the current bucket and the N - 1 before it. A running sum makes reading
+//! cheap. Expired buckets are dropped on reading as well as on writing, so a window without new calls empties by
+//! itself. Bucket numbers are 64 bits, and a gap of any length costs N steps at most (linkerd once got stuck on a
+//! 32-bit step count).
+//!
 //! A **count window** is exactly the last N calls.
 //!
-//! Why not exact time stamps: they cost memory by the rate of calls, which is largest when things go wrong.
+//! Exact timestamps are not kept, because their memory grows with the rate of calls, which is highest during trouble.
 //!
-//! Each call is recorded with the path of children it came through, so that a child that trips can take its outcomes
-//! along ([`Window::forget`]).
+//! Each call is recorded with the path of children it came through, so that the outcomes of a child that trips can be
+//! removed ([`Window::forget`]).
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -81,8 +83,8 @@ impl Window {
         sum
     }
 
-    /// Takes away the calls that came through the child with this serial number. For a time window they are what
-    /// `share` holds, which was recorded beside it and has the same shape.
+    /// Removes the calls that came through the child with this serial number. For a time window, `share` holds those
+    /// calls: it was recorded alongside this window, and has the same shape.
     pub fn forget(&mut self, now: MonoTime, child: u32, share: Option<&TimeWindow>) {
         match self {
             Self::Count(CountWindow { samples, sum, .. }) => {
@@ -124,7 +126,7 @@ pub struct TimeWindow {
     width_nanos: u64,
     /// The newest first.
     buckets: VecDeque<Tally>,
-    /// The number of the newest.
+    /// The number of the newest bucket.
     head: u64,
     sum: Tally,
 }
@@ -147,7 +149,7 @@ impl TimeWindow {
         self.sum.add(sample);
     }
 
-    /// Takes away what `other`, of the same shape and no newer, holds at `now`.
+    /// Subtracts the calls that `other` holds at `now`. `other` must have the same shape, and must not be newer.
     pub fn subtract(&mut self, now: MonoTime, other: &Self) {
         self.roll(now);
         let newer = usize::try_from(self.head.saturating_sub(other.head)).unwrap_or(usize::MAX);
@@ -168,8 +170,7 @@ impl TimeWindow {
             bucket.clear();
         }
         self.buckets.rotate_right(gone);
-        // A clock that does not advance leaves the head where it is; one that went back cannot happen, and would count into the
-        // newest bucket.
+        // The head never moves back. The clock is monotonic, but an earlier time would count into the newest bucket.
         self.head = self.head.max(now.as_nanos() / self.width_nanos);
     }
 

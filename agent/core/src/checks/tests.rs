@@ -15,7 +15,7 @@ fn plans(services: usize) -> BTreeMap<ServiceName, CheckPlan> {
     (0..services).map(|number| (ServiceName::parse(&format!("s{number}")).unwrap(), plan)).collect()
 }
 
-/// Membership lists these hosts, live or silent.
+/// Sets the member list. Each host is live (`true`) or silent.
 fn list(peers: &mut Peers, now: MonoTime, hosts: impl IntoIterator<Item = (HostId, bool)>) {
     let view = |(host, lives)| HostView {
         host,
@@ -49,7 +49,7 @@ impl Cluster {
         cluster
     }
 
-    /// Puts hosts into groups; a group of its own is as good as dead.
+    /// Applies the hosts' groups to their member lists. A host that is alone in its group is dead to the others.
     fn meet(&mut self) {
         let is_first = self.now == MonoTime::START;
         let known: Vec<(HostId, usize, BTreeSet<Mark>)> =
@@ -59,7 +59,7 @@ impl Cluster {
             let heard = known.iter().filter(|(host, of, _)| of == group && *host != me);
             let others = known.iter().filter(|(host, ..)| *host != me);
             list(peers, self.now, others.map(|(host, of, _)| (host.clone(), of == group)));
-            // Told once.
+            // Marks are sent only once.
             if is_first {
                 heard.for_each(|(host, _, marks)| checks.has(host.clone(), marks.clone()));
             }
@@ -86,7 +86,7 @@ impl Cluster {
         }
     }
 
-    /// Pings of a service an interval since a moment, in one group.
+    /// Returns the pings that one group has made since `since`, per service and interval.
     fn rate(&self, since: MonoTime, group: usize, services: usize) -> f64 {
         let pings = self.pings.iter().filter(|(at, host, _)| *at > since && self.hosts[*host].1 == group).count();
         pings as f64 / services as f64 / (self.now.since(since).as_secs_f64() / INTERVAL.as_secs_f64())

@@ -1,4 +1,4 @@
-//! What trips, what does not, and what a service learns from it.
+//! Tests of adaptive detection: which failures trip, which do not, and what the baseline learns from them.
 
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
@@ -32,7 +32,7 @@ impl Service {
         service
     }
 
-    /// After how many failures it trips if it dies now.
+    /// Returns the number of failures after which the service trips if it dies now.
     fn dead(&self) -> u64 {
         let mut baseline = self.baseline.clone();
         (1..200)
@@ -108,7 +108,7 @@ fn while_a_service_is_deployed_two_failures_trip_and_usual_ones_do_not() {
             "{needed} instead of {before}, {baseline} in a thousand"
         );
         let false_trips = (0..100).filter(|_| {
-            // Ten minutes, after hours of other times.
+            // Each deploy lasts ten minutes, with over an hour of usual calls between them.
             let tripped = service.calls(6_000, baseline).is_some();
             service.is_deployed = false;
             service.usual_calls(60_000, baseline);

@@ -1,4 +1,4 @@
-//! Laws of the backoff, for any policy and any history, and the examples they are easily checked by.
+//! Property tests of the backoff for any policy and history, and some simple examples.
 
 use std::time::Duration;
 
@@ -59,7 +59,7 @@ proptest! {
         let (max, mut now) = (Duration::from_secs(max_s), MonoTime::START);
         let policy = policy(multiplier, max, jitter);
         let mut twins = [(); 2].map(|()| (Backoff::default(), StdRng::seed_from_u64(seed)));
-        // The naive count: one more with each opening until the cap is reached, one less per healthy interval.
+        // The naive count: one more with each trip until the cap is reached, one less per healthy interval.
         let cap = (1..).find(|n| formula(multiplier, max, *n) == max || multiplier == 1_000).unwrap();
         let (mut n, mut last) = (0_u32, None);
         for event in events {
@@ -136,7 +136,7 @@ fn growth_without_growth_stays_at_the_first_step() {
     assert_eq!(grown(&policy, u32::MAX), (SECOND, 1));
 }
 
-// Hosts that trip together must not probe together: the draws fill the span, to both ends.
+// Hosts that trip together must not probe together, so the random waits must cover their whole range.
 #[test]
 fn equal_jitter_uses_the_whole_upper_half_and_full_jitter_the_whole() {
     for (jitter, least_ms) in [(Jitter::Equal, 500), (Jitter::Full, 0)] {

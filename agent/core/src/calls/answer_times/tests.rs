@@ -1,4 +1,4 @@
-//! When an abandoned call counts as a timeout: laws first.
+//! Tests of when an abandoned call counts as a timeout.
 
 use std::time::Duration;
 
@@ -25,7 +25,7 @@ proptest! {
         prop_assert!(patience >= Duration::from_millis(30) && patience < Duration::from_millis(60), "{:?}", patience);
     }
 
-    /// Hedged calls, and users who are a little impatient.
+    /// This covers hedged calls, and users who are a little impatient.
     #[test]
     fn who_waits_no_longer_than_twice_what_calls_take_says_nothing(
         answers in prop::collection::vec(1_u64..10_000, 1..60), waited in 0_u64..10_000,

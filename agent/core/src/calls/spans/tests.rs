@@ -1,4 +1,4 @@
-//! Own spans against a plain list of calls, and aged testimony against what the list says later.
+//! Tests of a host's spans against a plain list of its calls, and of how a peer report ages.
 
 use std::time::Duration;
 
@@ -11,12 +11,12 @@ const FAILED: Span = Span { calls: 1, failed: 1 };
 use crate::calls::spans::{SPANS, Spans, span};
 use crate::time::MonoTime;
 
-/// Calls at milliseconds.
+/// Calls with their times in milliseconds.
 #[derive(Clone, Debug, Default)]
 struct Naive(Vec<(u64, Span)>);
 
 impl Naive {
-    /// Those since `from` ms, as of `now` ms.
+    /// Sums the calls between `from` and `now`, both in milliseconds.
     fn since(&self, from: u64, now: u64) -> Span {
         let live = self.0.iter().filter(|(at, _)| (from..=now).contains(at));
         live.fold(Span::default(), |sum, (_, call)| sum + Span { calls: 1, failed: u32::from(*call == FAILED) })
@@ -31,7 +31,7 @@ fn spans_of(naive: &Naive) -> OwnSpans {
     own
 }
 
-/// Calls with waits that fit every span, in order.
+/// Generates calls in order, with gaps on the scale of every span.
 fn any_calls() -> impl Strategy<Value = Naive> {
     let wait = prop_oneof![0_u64..3, 0_u64..100, 0_u64..3_000, 0_u64..100_000];
     let call = prop_oneof![Just(GOOD), Just(FAILED)];
@@ -108,7 +108,7 @@ proptest! {
         prop_assert_eq!(left, siblings);
     }
 
-    // It was cleared after the child had put something in: more is withdrawn than there is.
+    // If a parent is cleared after a child has added calls, the child later withdraws more than the parent has.
     #[test]
     #[ignore = "needs an optimized build"]
     fn what_was_never_put_in_can_be_withdrawn_without_harm(mine in any_calls(), other in any_calls()) {
@@ -141,7 +141,7 @@ proptest! {
     }
 }
 
-// One call, told at once, is known to be the newest: it counts for exactly as long as each span is.
+// A single call that is reported at once is known to be the newest, so it counts for exactly the length of each span.
 #[test]
 fn a_call_told_at_once_counts_until_each_span_is_over() {
     let mut own = OwnSpans::default();
@@ -167,7 +167,7 @@ fn a_span_is_heard_as_it_was_told_until_the_next_shorter_one_says_more() {
     assert_eq!(after(240), told[0]);
 }
 
-// 2^32 calls cannot be in a bucket, but nothing depends on it.
+// A real bucket never has 2^32 calls, but the code must not rely on that.
 #[test]
 fn counts_stop_at_their_end() {
     let full = Span { calls: u32::MAX, failed: u32::MAX };

@@ -1,4 +1,4 @@
-//! Windows against a plain list of calls: what is live is worked out anew from the list at every step.
+//! Tests of windows against a plain list of calls, from which the expected counts are recomputed at every step.
 
 use std::time::Duration;
 
@@ -175,7 +175,7 @@ fn success_in(window: &mut TimeWindow, nanos: u64) {
     window.record(MonoTime::from_nanos(nanos), sample);
 }
 
-// The edges of a bucket, to the nanosecond: the first of it, the last of it, and when it leaves.
+// Checks the edges of a bucket to the nanosecond: its start, its end, and the moment when it leaves the window.
 #[test]
 fn a_bucket_leaves_at_the_nanosecond_at_which_it_is_n_widths_old() {
     const WIDTH: u64 = 1_000_000_000;
@@ -187,7 +187,7 @@ fn a_bucket_leaves_at_the_nanosecond_at_which_it_is_n_widths_old() {
     assert_eq!([4 * WIDTH - 1, 4 * WIDTH, 5 * WIDTH - 1, 5 * WIDTH].map(total), [3, 1, 1, 0]);
 }
 
-// linkerd2-proxy once wedged here on a 32-bit number of steps.
+// linkerd2-proxy once got stuck here on a 32-bit number of steps.
 #[test]
 fn sixty_idle_days_with_buckets_of_a_millisecond_cost_nothing_and_lose_nothing() {
     const DAYS_60: u64 = 60 * 86_400 * 1_000_000_000;
