@@ -1,8 +1,9 @@
 //! How much memory a real `breakerd` takes: at rest, with many services, with many connections, under a flood of names.
 //!
-//! A table instead of criterion: what is measured is a size, not a time. Each line is a process of its own, the one users
-//! run, asked over its socket; the figures are the kernel's. The targets apply to private memory (`RssAnon`). Resident
-//! memory (`VmRSS`) adds the program's own pages, which the kernel can reclaim. Gossip is on, as it is by default.
+//! It prints a table instead of using criterion, because it measures sizes and not times. Each line comes from a
+//! separate process of the real program, which is queried over its socket. The figures are the kernel's. The targets
+//! apply to private memory (`RssAnon`). Resident memory (`VmRSS`) adds the program's own pages, which the kernel can
+//! reclaim. Gossip is on, as it is by default.
 #![expect(clippy::print_stdout, reason = "a benchmark prints")]
 
 use std::io::{Read, Write};

@@ -1,5 +1,5 @@
-//! The seam through which datagrams leave and reach the agent: a real UDP socket in the daemon, a simulated one in the
-//! simulator. Nothing above it knows which.
+//! The interface through which the agent sends and receives datagrams: a real UDP socket in the daemon, and a simulated
+//! one in the simulator. The code above it cannot tell them apart.
 //!
 //! The real socket enlarges its receive buffer. The default holds about 270 small datagrams, fewer than a hundred hosts
 //! send when a service fails for all of them. If the buffer still overflows, the kernel drops datagrams silently. Only

@@ -1,4 +1,4 @@
-//! The one task that owns the state: waits, applies, carries out.
+//! The driver: the one task that owns the agent's state. It waits for input, applies it, and carries out the effects.
 //!
 //! All awaiting is in [`run`]; [`Driver::apply`] and [`Driver::wake`] are synchronous and take the time as an argument.
 //! All input arrives through one bounded mailbox, so nothing runs concurrently. Answers and events go to each

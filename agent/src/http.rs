@@ -1,4 +1,4 @@
-//! The edge towards browsers, Prometheus and programs without a library: HTTP and JSON.
+//! The HTTP and JSON interface, for browsers, Prometheus and programs without a library.
 //!
 //! It listens on a Unix socket next to the agent's own, and optionally on a TCP address. `connections` accepts on both
 //! and `exchange` serves each request, within the limits of `capacity` and `admission`. `rights` authorizes, and

@@ -1,4 +1,4 @@
-//! The edge towards proxies of this host: HAProxy, Envoy and nginx.
+//! The integration with this host's proxies: HAProxy, Envoy and nginx.
 //!
 //! HAProxy's agent checks are answered here. Outcomes are read from HAProxy's statistics and the logs of Envoy and nginx
 //! (`attempt`, `log_batch`), and sent to the driver. nginx reads the decisions from files. Envoy's requests arrive over

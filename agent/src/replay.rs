@@ -1,4 +1,4 @@
-//! A recorded or invented sequence of calls, played through one policy offline, in virtual time.
+//! Plays a recorded or invented sequence of calls through one policy, offline and in virtual time.
 //!
 //! Use it to tune a policy before deploying it. It runs the agent's own registry, with two deliberate differences. Time
 //! comes from the trace. And Open becomes HalfOpen only on an acquire, so that the trace alone decides what happens.

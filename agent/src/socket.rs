@@ -1,4 +1,4 @@
-//! The edge towards applications: the Unix socket.
+//! The interface for applications: the Unix socket.
 //!
 //! `listener` binds it, `server` accepts connections, and a `session` for each turns frames into mail for the driver.
 

@@ -1,4 +1,5 @@
-//! A closed call and a rejected one, through each breaker: asking, a call that does nothing, and saying how it went.
+//! The breakers that are compared. Each is timed on an allowed call and on a rejected one. An allowed call acquires a
+//! permit, does no work, and reports its outcome.
 
 use std::borrow::Cow;
 use std::convert::Infallible;

@@ -1,4 +1,4 @@
-//! From the agent's decision to the first rejected call of a client that calls all the time.
+//! Measures the time from the agent's decision to the first rejected call of a client that calls continuously.
 //!
 //! The decision is an override. Timing starts before it is sent, so it includes a round trip to the agent, which is
 //! also measured alone. The caller has its own core, and the agent shares its core with no busy thread. Otherwise the

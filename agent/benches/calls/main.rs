@@ -1,4 +1,4 @@
-//! What a guarded call costs an application, beside the breakers that live inside of it and know nothing of the cluster.
+//! Measures what a guarded call costs an application, compared with in-process breakers that know nothing of a cluster.
 //!
 //! The whole agent runs in a thread of its own, as the daemon runs it. All contenders take turns, a few milliseconds
 //! each, so that whatever else the machine does affects them all; the table shows medians of all turns, and ratios of

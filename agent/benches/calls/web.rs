@@ -1,5 +1,5 @@
-//! A real pair: an HTTP client and a server on this machine, without a breaker and with each of them before the client. All use
-//! one connection: two differ by more than a breaker costs.
+//! Measures a real HTTP client and server on this machine, without a breaker and with each breaker in front of the
+//! client. All contenders use the same connection, because two connections differ by more than a breaker costs.
 //!
 //! One contender keeps its state in Redis, as shared breakers usually do: a read before each call and a write after it.
 //! Redis is started here if it is installed.

@@ -1,6 +1,6 @@
 //! Byte-level clients: they write prepared requests, and wait for the expected number of response bytes.
 //!
-//! Blocking, because that is the least a client can do, and because it leaves the servers a core to themselves.
+//! They use blocking I/O, because that has the least overhead, and because it leaves the servers a core to themselves.
 
 use std::io::{Read, Write};
 use std::os::unix::net::UnixStream;

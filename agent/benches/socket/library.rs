@@ -1,7 +1,7 @@
-//! What an application pays: the client library's acquire, beside an exchange of the same sizes on a tokio stream.
+//! Measures the client library's acquire, compared with an exchange of the same sizes on a tokio stream.
 //!
-//! The report goes out on its way to the next acquire and nobody waits for it, as in an application; so the answers to
-//! reports are part of what is measured. Sixty-four at once are sixty-four concurrent callers of one client.
+//! As in an application, a report is sent with the next acquire and nothing waits for it, so the answers to reports are
+//! part of the measurement. "64 at once" means 64 concurrent callers of one client.
 
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};

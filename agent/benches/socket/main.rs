@@ -1,20 +1,21 @@
-//! What an acquire costs over the socket, beside a bare echo of the same sizes in the same run.
+//! Measures what an acquire costs over the socket, compared with a bare echo of the same sizes in the same run.
 //!
 //! The whole agent runs, as the daemon runs it: `daemon::run` on a real Unix socket, without gossip, in a thread of its
 //! own. The echo is the least a server on tokio can do: for the bytes of a request it writes the bytes of an answer. It
 //! is served by a thread of its own too and asked by the same blocking code, so that the ratio is what the agent adds.
 //! The client library is measured beside the same echo asked through tokio.
 //!
-//! Criterion measures each alone, for comparisons over time. The table at the end is for judging: there agent and echo
-//! take turns, a few milliseconds each, so that whatever else the machine does affects both; medians of all turns.
+//! Criterion measures each one alone, for comparisons over time. The targets are checked in the table at the end. For
+//! it, the agent and the echo take turns of a few milliseconds, so that other load on the machine affects both. It
+//! shows the medians of all turns.
 //!
-//! Everything is measured twice, with the servers on the callers' core and on another one. Left to itself the system's
-//! scheduler puts a server here or there and keeps it, and waking a core that sleeps takes longer than all the rest:
-//! the ratio would reflect the placement. On one core nothing is hidden behind the other side's work. The calls per
-//! second on two cores need a machine that does nothing else; the ratios do not.
+//! Everything is measured twice: with the servers on the callers' core, and on another one. Otherwise the scheduler
+//! would choose a core for each server and keep it there. Waking an idle core takes longer than everything else, so the
+//! ratio would reflect that placement. On one core, neither side's work overlaps the other's. The calls per second on
+//! two cores need an otherwise idle machine; the ratios do not.
 //!
-//! Permits are given back outside of the measured time: with as many out as an agent allows it no longer tracks calls,
-//! and that would be measured instead.
+//! Permits are returned outside the measured time. An agent that reaches its limit of outstanding permits stops
+//! tracking calls, and the benchmark would measure that instead.
 #![expect(clippy::disallowed_methods, clippy::print_stdout, reason = "a benchmark reads the clock and prints")]
 
 mod caller;

@@ -1,4 +1,4 @@
-//! The servers: the agent and the echo, each in a thread of its own on a runtime as the daemon has it.
+//! Starts the agent and the echo server, each in its own thread, on a runtime like the daemon's.
 //!
 //! They run until the process ends; nothing here is measured.
 

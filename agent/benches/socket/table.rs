@@ -1,4 +1,4 @@
-//! The figures by which the socket is judged: agent and echo in turns, medians, ratios, targets.
+//! Measures the agent and the echo in alternating turns, and prints their medians, ratios and targets.
 
 use std::time::Duration;
 

@@ -1,8 +1,8 @@
 //! Settings of the host. This file has the agent's identity and its socket, and each other section has a file below.
 //!
-//! Names of users and groups are only checked for their form here: whether they exist is known when the socket is
-//! made. A socket's mode is octal however it is written (`"0660"`, `0660`, `660`): nobody means another base, and YAML
-//! 1.2 would take the middle one for six hundred and sixty.
+//! Names of users and groups are only checked for their form here. Their existence is checked when the socket is
+//! created. A socket's mode is octal however it is written (`"0660"`, `0660`, `660`), because nobody means another
+//! base, although YAML 1.2 would read `0660` as decimal.
 
 pub(super) mod cluster;
 pub(super) mod fleet;

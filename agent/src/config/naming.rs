@@ -1,4 +1,4 @@
-//! The rule by which a caller's name for a service becomes the agent's.
+//! Resolves a caller's name for a service to the agent's full name, which includes the namespace.
 
 use std::borrow::Cow;
 use std::sync::Arc;

@@ -1,7 +1,7 @@
 //! The configuration as a JSON schema, for editors that complete keys and show what they mean.
 //!
-//! It is made from the example file, which names every key with its meaning and its default: one text for people who read the file
-//! and for those who write theirs. Values are not checked by it; `config check` does that better.
+//! It is generated from the example file, which lists every key with its meaning and its default, so both have the same
+//! text. The schema does not validate values, because `config check` does that better.
 
 mod nested;
 

@@ -1,8 +1,8 @@
-//! Tests of the configuration as its users meet it: text in, settings, faults and pages out.
+//! Tests the configuration as users see it: from the text of a file to its settings, errors and listings.
 //!
-//! `examples` are the files people have in hand, `faults` the wrong ones, `limits` a step on and a step past each
-//! limit and files that are noise, `merging` the law of which layer holds, `shown` the pages of `config show`.
-//! Nothing below the public face is tested by itself but through a file, as a user would reach it.
+//! `examples` has typical files, and `faults` invalid ones. `limits` has values at and beyond each limit, and random
+//! input. `merging` tests which layer takes precedence, and `shown` the output of `config show`. Internals are tested
+//! only through a file, as a user would reach them.
 
 mod examples;
 mod faults;
@@ -44,7 +44,7 @@ fn policy_of(keys: &str) -> Arc<Policy> {
     policy(&load(&format!("circuit_breaker: {keys}")), "any")
 }
 
-/// The faults of a `circuit_breaker:` map in braces, without the place.
+/// The faults of a `circuit_breaker:` map in braces, without their positions.
 fn policy_faults(keys: &str) -> Vec<String> {
     let cut = |line: String| line.splitn(4, ':').nth(3).unwrap_or_default().trim_start().to_owned();
     faults(&format!("circuit_breaker: {keys}")).into_iter().map(cut).collect()

@@ -1,5 +1,5 @@
-//! The registry with what every part of the driver needs beside it. Drills, health checks, keys and the ledger keep
-//! their own state, and borrow this for an operation.
+//! Bundles the registry with the state that every part of the driver needs. Drills, health checks, keys and the ledger
+//! keep their own state, and borrow this for an operation.
 
 use std::sync::Arc;
 use std::time::Duration;

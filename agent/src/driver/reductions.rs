@@ -1,4 +1,4 @@
-//! Follows, logs and announces when an instance becomes an outlier, and when that is over.
+//! Tracks, logs and announces when an instance becomes an outlier, and when it stops being one.
 
 use breaker_client::text::brief;
 use breaker_client::wire::{Event, OUTLIER, OUTLIER_OVER, Reason};

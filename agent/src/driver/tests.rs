@@ -1,7 +1,7 @@
-//! The driver without any waiting: mail goes in, outboxes are read, and time is stepped by hand.
+//! Tests the driver synchronously: tests deliver mail, read the outboxes, and advance time by hand.
 //!
-//! What a breaker decides is tested in the core, what a session does with bytes in the session. Here: who may do what,
-//! what is answered, who is told, and what happens at which moment.
+//! A breaker's decisions are tested in the core, and the handling of bytes in the session. These tests cover
+//! permissions, answers, events and timing.
 
 mod advice;
 mod baseline;

@@ -1,4 +1,4 @@
-//! The sealed transport as chitchat sees it, and chitchat's messages as bytes.
+//! Adapts the sealed transport to chitchat's socket interface, and encodes and decodes chitchat's messages.
 //!
 //! Chitchat opens and owns one socket per incarnation, but the sealed transport outlives it. Messages arrive through a
 //! bounded inbox that [`Demultiplexer`] fills, because the other planes share the transport.

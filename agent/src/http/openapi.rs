@@ -1,4 +1,4 @@
-//! The description of this interface for programs: OpenAPI 3.1, with the schemas of the very types that are read and written.
+//! The OpenAPI 3.1 description of this interface. Its schemas come from the types that the handlers read and write.
 
 use axum::response::Response as Answer;
 use breaker_client::documents::{

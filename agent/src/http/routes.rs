@@ -1,4 +1,4 @@
-//! The paths, and what each of them asks the driver.
+//! The HTTP routes, and the request that each sends to the driver.
 //!
 //! Service names may contain slashes, which a path may have literally or as `%2F`. That is why actions name their
 //! service in the body.

@@ -1,4 +1,4 @@
-//! What a library reports of the instances that it chooses, and the way back for their weights.
+//! Messages in which a library reports on the instances that it chooses, and receives their weights.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};

@@ -1,4 +1,4 @@
-//! Which policy would have served best: recorded calls of a service, played against several.
+//! Finds the policy that would have done best, by replaying a service's recorded calls against several candidates.
 //!
 //! The record has every call's outcome, including calls that a breaker would have rejected. So it shows which failures
 //! a policy would have spared and which good calls it would have rejected. It cannot show whether the service would

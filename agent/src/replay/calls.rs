@@ -1,4 +1,4 @@
-//! A file of recorded calls: a line for each, as CSV, also gzipped, whichever program saved it.
+//! Reads a CSV file of recorded calls, one to a line. It may be gzipped, and saved by any program.
 //!
 //! Spreadsheets separate by semicolons where a comma is the decimal sign, write column names with capitals, and save UTF-16.
 //! All of that is read. A call counts when it has ended, as in the agent, so the calls are put in the order of their ends.

@@ -1,4 +1,4 @@
-//! What a line of a trace may expect, and how much a line may ask for.
+//! The expectations that a line of a trace may state, and the limits on its values.
 
 /// The printed fields of a result, except those that repeat the input.
 pub(super) const EXPECTABLE: &[&str] =

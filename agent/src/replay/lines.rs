@@ -1,8 +1,8 @@
 //! The lines of a trace or a log, whichever program saved it: with a byte-order mark, in UTF-16, gzipped, with the line
 //! ends of any system.
 //!
-//! A file can be longer than memory, so it is read line by line. Only UTF-16 is read as a whole: that is what Windows'
-//! own editors save, and nobody records hours with them.
+//! A file can be larger than memory, so it is read line by line. Only UTF-16 is read as a whole: it comes from Windows
+//! editors, which nobody uses for long recordings.
 
 use std::io::{self, BufRead, BufReader, Cursor, Read};
 

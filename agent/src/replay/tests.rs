@@ -1,4 +1,4 @@
-//! Traces line by line: what follows from each, at which moment, and every way in which a line can be wrong.
+//! Tests traces line by line: the effect and timing of each line, and every way in which a line can be invalid.
 
 use proptest::prelude::*;
 

@@ -1,4 +1,4 @@
-//! The keys gossip is sealed with, as a text file people edit.
+//! Reads and writes the keyring: the text file with the keys that seal gossip.
 //!
 //! One key a line, `ID KEY`: the id is one to eight hex digits and is sent in the clear, the key is 32 bytes as 64 hex
 //! digits or as base64. `#` begins a comment. The first key seals and every key opens, so keys rotate without downtime:

@@ -1,4 +1,5 @@
-//! Two or more ends of the sealed transport, and somebody between them who records, changes, repeats and redirects.
+//! Tests two or more ends of the sealed transport, with an attacker who records, alters, replays and redirects
+//! datagrams.
 
 mod hostile;
 mod wire;

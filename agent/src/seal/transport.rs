@@ -1,4 +1,4 @@
-//! The shell around [`Seal`]: one socket, one lock, one clock.
+//! Runs a [`Seal`] over a socket, and adds the lock and the clock that it needs.
 //!
 //! The lock is never held across an await, and the generator sits under it beside the seal, so that nonces are drawn
 //! in the order in which datagrams are sealed.

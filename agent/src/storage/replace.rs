@@ -1,4 +1,4 @@
-//! Files that are replaced, never rewritten: a crash leaves the old or the new one.
+//! Replaces a file atomically, so that a crash leaves either the old or the new one.
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Write};

@@ -1,4 +1,4 @@
-//! The view of the past.
+//! The view of recorded history.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,4 +1,4 @@
-//! Finds the start of a service's incident. A host that has since recovered or departed still dates it.
+//! Finds the start of a service's incident. Hosts that have since recovered or departed still count for this.
 
 use breaker_client::views::Verdict;
 

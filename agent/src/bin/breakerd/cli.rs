@@ -1,4 +1,4 @@
-//! The command line of `breakerd`, as data. Nothing here acts; `main` does.
+//! Defines the command line of `breakerd`. `main` carries out the commands.
 //!
 //! Every flag of the agent can be given by a variable too, and `config show` takes the same flags, so that it can show
 //! what an agent started in the same way would do.

@@ -1,4 +1,4 @@
-//! `breakerd`: reads the real world once, and runs the agent in it.
+//! The entry point of `breakerd`: reads the agent's inputs from the operating system, and runs it.
 //!
 //! The command line, the configuration file, the host's name, the wall clock and the operating system's entropy are
 //! read here and nowhere else; everything below takes them as values. Exit status: 0 done or stopped by a signal,

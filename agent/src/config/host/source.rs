@@ -1,4 +1,4 @@
-//! Where a setting of the host comes from, and what may replace what the file says: flags and variables.
+//! Tracks the source of each host setting, and applies the flags and environment variables that override the file.
 //!
 //! A flag overrides its variable, which overrides the file, which overrides the default. The caller says whether a
 //! value came from a flag or a variable. Values detected on the host (its name, a writable directory) apply only if

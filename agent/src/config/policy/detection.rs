@@ -1,4 +1,5 @@
-//! How many failures are too many: `fixed`, `adaptive`, or a map that says how careful adaptive detection is.
+//! The setting that decides how many failures trip a breaker: `fixed`, `adaptive`, or a map that sets how cautious
+//! adaptive detection is.
 
 use std::time::Duration;
 

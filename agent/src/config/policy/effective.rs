@@ -1,4 +1,4 @@
-//! From a merged layer to the policy the core judges by, and back for showing.
+//! Converts a merged layer to the core's policy, and back for display.
 //!
 //! What is left out gets its default here, also where the default depends on what is written: the minimum throughput
 //! is capped at a count window's size, the longest backoff is four times the recovery timeout, and a window of a few

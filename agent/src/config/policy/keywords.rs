@@ -1,8 +1,8 @@
 //! The values of policy keys: sizes and types of windows, kinds of failure, and the words of the core's
 //! own enums.
 //!
-//! A window's size says by itself what the window holds: a duration is a time, a whole number a count.
-//! Kinds of failure are the core's, so `TimeoutException` and `timeout` in one list are the same kind twice.
+//! The form of a window's size gives its type: a duration means a time window, and a whole number a count window. Kinds
+//! of failure are parsed by the core, so `TimeoutException` and `timeout` in one list are the same kind twice.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! How long calls may take: a map such as `{p99: 2s}`, or `off`.
+//! The `latency` setting, which says how long calls may take: a map such as `{p99: 2s}`, or `off`.
 
 use std::time::Duration;
 

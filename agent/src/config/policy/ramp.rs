@@ -1,4 +1,4 @@
-//! How calls come back after HalfOpen: `off`, `adaptive`, or a map of steps.
+//! The `ramp` setting, which says how traffic returns after HalfOpen: `off`, `adaptive`, or a map of steps.
 
 use std::sync::Arc;
 

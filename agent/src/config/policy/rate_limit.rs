@@ -1,4 +1,4 @@
-//! How many calls a name may get: a map such as `{calls: 600, per: 1m}`, or `off`.
+//! The `rate_limit` setting, which limits the calls to a name: a map such as `{calls: 600, per: 1m}`, or `off`.
 
 use serde_json::json;
 

@@ -1,4 +1,4 @@
-//! Whether the agent may change a policy by what it has learned, and how far.
+//! The `tune` setting: whether the agent may adjust a policy from past incidents, and within which bounds.
 
 use std::time::Duration;
 

@@ -1,8 +1,8 @@
-//! A page as text: YAML of at most 80 columns, each line with its source as a comment.
+//! Renders a listing as YAML of at most 80 columns, with the source of each value in a comment.
 //!
-//! A source that does not fit beside its value stands in the line above. Only a single value longer than the line (a
-//! path, a fallback's answer) goes past it: cut, it could not be read back. Texts are quoted wherever YAML would take
-//! them for something else.
+//! A source that does not fit beside its value goes on the line above. Only a single long value (a path, a fallback's
+//! answer) exceeds the width, because it could not be read back if it were cut. Strings are quoted wherever YAML would
+//! read them as another type.
 
 use std::fmt;
 

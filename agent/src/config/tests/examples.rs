@@ -1,4 +1,5 @@
-//! What users have in hand: the two documents of the project's first page, the example file, policies, and every key.
+//! Tests the files that users start from: the two documents of the project's first page, the example file, sample
+//! policies, and every key.
 //!
 //! Each file is compared with the whole policy it must give, so that a key that leaks into another shows. The example
 //! file must equal the defaults and mention every key of the table in `layer`, so that it cannot fall behind.

@@ -1,8 +1,8 @@
-//! Wrong files: each fault names its place, its key and what was expected, and all are listed.
+//! Tests invalid files: all errors are listed, each with its position, its key and what was expected.
 //!
-//! The texts are compared whole: they are the part of the configuration that most people read. Helpers load a policy
-//! written on one line and cut the place off, where the place is not the point; a few tests keep it, with lines and
-//! columns counted by hand.
+//! Messages are compared in full, because they are the part of the configuration that most people read. Where the
+//! position does not matter, helpers load a one-line policy and strip it. A few tests keep it, with lines and columns
+//! counted by hand.
 
 use super::{faults, policy_faults};
 use crate::config::{Config, Given, GivenBy, Overrides};

@@ -1,8 +1,9 @@
-//! Which layer's value holds for a service: the law against an obvious merge, and examples of the exceptions.
+//! Tests which layer's value applies to a service, against a simple reference merge and with examples of the
+//! exceptions.
 //!
-//! The obvious merge sorts all layers by how specific they are for one service and takes each key from the first that
-//! writes it, straight from the ruling. Names are drawn from a small tree, so that most layers meet. The exceptions
-//! (windows of two kinds, `permits` against `success_threshold`, fallbacks) have an example each.
+//! The reference merge sorts all layers by how specific they are for one service, and takes each key from the first
+//! that sets it. Names are drawn from a small tree, so that most layers overlap. The exceptions (windows of two kinds,
+//! `permits` against `success_threshold`, fallbacks) have an example each.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

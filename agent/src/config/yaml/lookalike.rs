@@ -1,5 +1,5 @@
-//! What looks like YAML and is not: the no-break space of a web page, typographic quotes of a word processor, the colon of a
-//! Chinese keyboard, a colon without a space behind it.
+//! Detects text that only looks like YAML: the no-break space of a web page, the typographic quotes of a word
+//! processor, the colon of a Chinese keyboard, and a colon without a space after it.
 //!
 //! YAML treats these as ordinary letters, so the file fails on another line or means something unexpected. Nothing is
 //! repaired here: the likely cause is added to an existing error. Only unquoted words with typographic quotes or a

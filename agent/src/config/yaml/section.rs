@@ -1,4 +1,4 @@
-//! Walking the tree by key: a map becomes a section with known keys, and everything else in it is a fault.
+//! Walks the YAML tree by key. A map becomes a section with known keys, and any other key in it is an error.
 //!
 //! An unknown key is an error, because an ignored typo can mean a breaker that never trips. The message suggests a
 //! close match (up to two edits away, in another section, or another breaker's name for it), or else lists all known

@@ -1,4 +1,4 @@
-//! Durations, percentages and decimal numbers as text: as they are written here, and as others write them.
+//! Parses and formats durations, percentages and decimal numbers, in our notation and in those of other programs.
 
 use std::time::Duration;
 

@@ -1,4 +1,5 @@
-//! Acquire, report and cancel: answers, whose permit is whose, and arguments at the ends of their ranges.
+//! Tests acquire, report and cancel: their answers, the ownership of permits, and arguments at the ends of their
+//! ranges.
 
 use breaker_client::wire::{Outcome, Pick, Receipt, Standing, Verdict};
 

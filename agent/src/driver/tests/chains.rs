@@ -1,4 +1,4 @@
-//! Chains of services, each on its own host and behind real breakers: which root the hosts name.
+//! Tests which root cause the hosts name in a chain of services, each on its own host and behind real breakers.
 
 use breaker_client::wire::waiting::{SERVED_MAX, WaitMessage};
 

@@ -1,7 +1,7 @@
-//! What passes between the registry and its peers: news comes in, alerts and notices go out, and lateness is noticed.
+//! Tests the exchange between the registry and its peers: incoming news, and outgoing alerts and notices.
 //!
-//! What follows from news is the registry's to decide and is tested in the core. Effects and notices are put where the
-//! registry leaves them, so that each is tried whether anything brings it about today or not.
+//! The registry decides what follows from news, which is tested in the core. These tests insert effects and notices
+//! directly into the registry's output, so that each is covered even if no current rule produces it.
 
 use breaker_client::wire::{Entry as WireEntry, Evidence, OpeningStep};
 

@@ -1,4 +1,4 @@
-//! Drills: what becomes of real calls, windows and figures meanwhile, how a drill ends, and what others are told.
+//! Tests drills: their effect on real calls, windows and statistics, how they end, and what is reported about them.
 
 use breaker_client::wire::{DRILL, DrillReport, DrillState, Faults};
 

@@ -1,4 +1,4 @@
-//! An incident is what callers suffered, whether or not a breaker tripped.
+//! Tests incidents, which record the failures that callers saw, whether or not a breaker tripped.
 
 use breaker_client::views::{HistoryQuery, INCIDENTS_LISTED};
 use breaker_client::wire::{IncidentReport, Outcome, Presence};

@@ -1,4 +1,4 @@
-//! What troubles cost and spared, as Prometheus is told.
+//! Tests the costs of incidents and the failures avoided, as they are reported to Prometheus.
 
 use breaker_client::wire::{FallbackKind, FallbackUse, Used};
 

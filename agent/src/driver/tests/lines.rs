@@ -1,4 +1,5 @@
-//! The line protocol. The conformance suite tests it with the libraries; these are the cases that need time or malice.
+//! Tests the line protocol. The conformance suite tests it with the libraries; these cases need control of time or a
+//! misbehaving client.
 
 use tokio::sync::oneshot;
 

@@ -1,4 +1,4 @@
-//! What operators do: who may, with which arguments, and what is shown of it.
+//! Tests operators' commands: permissions, arguments, and how they are displayed.
 
 use breaker_client::wire::Operator;
 

@@ -1,4 +1,4 @@
-//! New rules for services that are tracked: what is kept, what begins anew, and who may ask for it.
+//! Tests reloading the policies of tracked services: which state is kept, which is reset, and who may request a reload.
 
 use super::*;
 use crate::config::Update;

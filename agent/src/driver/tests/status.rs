@@ -1,4 +1,5 @@
-//! Pages of status and the list of members: always within a frame, everything once, and nothing changed by looking.
+//! Tests status pages and the member list: each page fits in a frame, each entry appears once, and reading changes
+//! nothing.
 
 use std::net::SocketAddr;
 

@@ -1,4 +1,4 @@
-//! Peers seen, heard, fallen silent, restarted and gone, turn by turn.
+//! Tests the peer table turn by turn, as peers appear, publish, fall silent, restart and leave.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr};

@@ -1,4 +1,5 @@
-//! The alert plane of whole agents: heard at once, known without chitchat, dead and back with it.
+//! Tests the alert plane of whole agents: alerts arrive at once and without chitchat, and the plane stops and restarts
+//! together with chitchat.
 
 use std::time::Duration;
 

@@ -1,5 +1,5 @@
-//! Agents that were apart, by a pause, by sleep, by a cut, or from the beginning: how they find each other again, what that
-//! costs, and what they say meanwhile.
+//! Tests agents that are separated by a pause, a suspend or a partition, or that never met: how they reconnect, how
+//! much traffic that takes, and which notices they raise meanwhile.
 
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, Ordering};

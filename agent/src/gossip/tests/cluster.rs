@@ -1,4 +1,4 @@
-//! Agents' gossip run as tasks, and what their drivers would know.
+//! A test harness that runs each agent's gossip as tasks, and records what its driver would know.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;

@@ -1,4 +1,4 @@
-//! What a cluster costs that has nothing to say.
+//! Tests the traffic of an idle cluster.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Nothing is lost between the rows, nothing outlives its row, and hosts add up.
+//! Tests that no row of the history loses counts or keeps them too long, and that the rows of several hosts add up.
 
 use proptest::prelude::*;
 

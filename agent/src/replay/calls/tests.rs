@@ -1,4 +1,4 @@
-//! Files of calls as programs and people save them, and what is wrong with those that cannot be read.
+//! Tests CSV files as various programs save them, and the errors for those that cannot be read.
 
 use std::io::Write;
 

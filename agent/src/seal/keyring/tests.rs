@@ -1,4 +1,5 @@
-//! A keyring is read as written, and what is no keyring is refused with the line and what was expected.
+//! Tests that a valid keyring is read as written, and that an invalid one is refused with the line and what was
+//! expected.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;

@@ -1,4 +1,4 @@
-//! What an end does with datagrams that are not what they should be: nothing but count them.
+//! Tests that invalid datagrams are counted and have no other effect.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,4 @@
-//! Ends, and the wire between them.
+//! A test harness: the ends of the sealed transport, and the network between them.
 
 use rand::SeedableRng;
 use rand::rngs::StdRng;

@@ -1,4 +1,4 @@
-//! Maxima and unions, within limits.
+//! Tests which alerts count as duplicates, and the limits on what is remembered.
 
 use std::time::Duration;
 

@@ -1,4 +1,5 @@
-//! Many hosts' alerts and the network between them, event by event: no tasks, no sockets, one seed.
+//! A seeded, event-driven simulation of many hosts' alert planes and the network between them, without tasks or
+//! sockets.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

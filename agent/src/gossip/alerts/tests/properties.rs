@@ -1,4 +1,4 @@
-//! What holds whatever is pushed, lost, repeated and mixed up.
+//! Property tests of the alert plane under arbitrary alerts, loss, duplication and reordering.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! How fast, at what price: links of 1 to 3 ms, one datagram in twenty lost.
+//! Tests how fast alerts spread and how much traffic they cause, with links of 1 to 3 ms and 5 % loss.
 
 use std::time::Duration;
 

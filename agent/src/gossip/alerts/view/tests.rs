@@ -1,4 +1,4 @@
-//! Who is chosen, and how evenly.
+//! Tests which peers the partial view selects, and how evenly.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,4 +1,4 @@
-//! Messages written, read and spoiled.
+//! Tests the encoding and decoding of alert messages, including corrupt ones.
 
 use proptest::prelude::*;
 

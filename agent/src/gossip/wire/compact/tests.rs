@@ -1,4 +1,4 @@
-//! Messages made small and whole again, genuine ones and others.
+//! Tests the compression and decompression of valid and invalid messages.
 
 use proptest::prelude::*;
 use rand::rngs::StdRng;

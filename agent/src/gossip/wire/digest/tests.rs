@@ -1,4 +1,4 @@
-//! Failure digests survive a round trip, and invalid ones are rejected.
+//! Failure digests survive a round trip, and invalid ones are refused.
 
 use proptest::prelude::*;
 

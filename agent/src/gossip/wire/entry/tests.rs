@@ -1,4 +1,4 @@
-//! Values survive a round trip, the encoding is stable, and malformed values are rejected.
+//! Values survive a round trip, the encoding is stable, and malformed values are refused.
 
 use std::num::NonZeroU32;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! Rates rounded, shortened and read back; and as many of them as fit.
+//! Tests the rounding and encoding of call rates, and which are left out when they do not all fit.
 
 use proptest::prelude::*;
 

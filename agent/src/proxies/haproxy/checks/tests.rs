@@ -1,4 +1,4 @@
-//! Whatever comes to the port is answered or let go in bounded time.
+//! Tests that every connection to the agent-check port is answered or closed in bounded time.
 
 use tokio::sync::mpsc;
 

@@ -1,4 +1,4 @@
-//! Each kind of call, with the counters as HAProxy 2.6 had them after one.
+//! Tests each kind of call, with the counters that HAProxy 2.6 showed after one such call.
 
 use super::*;
 

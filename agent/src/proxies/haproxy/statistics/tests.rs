@@ -1,4 +1,4 @@
-//! Lines as HAProxy 2.6 writes them, and others.
+//! Tests the reading of statistics, with lines as HAProxy 2.6 writes them and with malformed ones.
 
 use tokio::io::duplex;
 

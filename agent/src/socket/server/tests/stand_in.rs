@@ -1,4 +1,4 @@
-//! The other two parties of a session: a driver that answers by rote and remembers its mail, and a client.
+//! Test doubles for the two sides of a session: a client, and a driver that gives fixed answers and records its mail.
 //!
 //! The driver knows a few services by name: it never answers `silent`, drops the outbox for `goodbye`, and says too
 //! much about `verbose`. Everything else is answered at once, a batch of answers for a batch of requests.

@@ -1,4 +1,4 @@
-//! How connections begin.
+//! Tests the handshake that begins a connection.
 
 use std::time::Duration;
 

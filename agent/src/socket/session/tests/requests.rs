@@ -1,4 +1,4 @@
-//! Requests, in whatever pieces they come, and their answers.
+//! Tests requests and their answers, however the bytes are split across reads.
 
 use breaker_client::wire::{Event, FRAME_MAX, FailureCode, Request, Response, ResponseFrame};
 use proptest::prelude::*;
