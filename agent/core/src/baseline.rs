@@ -159,9 +159,9 @@ impl Baseline {
         }
     }
 
-    /// Forgets the slow answers, if the initial measurement has run into a queue that then outgrew this `timeout`. A job
-    /// that overloads its service from the start would otherwise make that queue the norm. A queue delays every answer,
-    /// unlike long calls beside cache hits.
+    /// Forgets the slow answers, if the initial measurement has run into a queue that then outgrew this `timeout`. A
+    /// job that overloads its service from the start would otherwise make that queue the norm. A queue delays every
+    /// answer, unlike long calls beside cache hits.
     pub fn forget_queue(&mut self, now: MonoTime, timeout: Duration) {
         let is_recent = self.unchecked_at.is_some_and(|at| now.since(at) < timeout * 2);
         let mut prompt = Durations::default();

@@ -6,8 +6,8 @@
 //! 1. `time`, `name`, `fnv`, `switches`, `judgement` and `outcome` are plain values.
 //! 2. `policy` configures a service, `calls` and `latency` count and time its calls, `baseline` learns their usual
 //!    latency, and `reason` explains its state.
-//! 3. `recovery` has the shared probes and the ramp. `backlog` judges calls in flight. `breaker` is the state machine of
-//!    one service.
+//! 3. `recovery` has the shared probes and the ramp. `backlog` judges calls in flight. `breaker` is the state machine
+//!    of one service.
 //! 4. `digest` is what hosts send each other, and `members` describes the peers. `rate_limit` divides a limit among
 //!    them. `services` stores all tracked services, with their permits and cluster trips.
 //! 5. `cluster` pools the reports of peers, and decides when a service enters or leaves a cluster trip.

@@ -1,7 +1,7 @@
 //! When a refusal applies: the effect of `enforce`, shadow mode and overrides on each limit.
 //!
-//! The lowest `enforce` from the called name up to the refusing level counts. Shadow mode enforces nothing, and `disable`
-//! or `metrics-only` on any of those levels lifts the limit. Only `force-open` ignores the levels below it.
+//! The lowest `enforce` from the called name up to the refusing level counts. Shadow mode enforces nothing, and
+//! `disable` or `metrics-only` on any of those levels lifts the limit. Only `force-open` ignores the levels below it.
 
 use super::request::Request;
 use crate::breaker::state::StateKind;

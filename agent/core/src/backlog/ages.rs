@@ -1,7 +1,7 @@
 //! The ages of calls in flight.
 //!
-//! Clients report counts, not single calls. So calls are kept in cohorts by their start, and a call that ends leaves the
-//! cohort that best fits its duration. The total is exact, and the ages are estimates.
+//! Clients report counts, not single calls. So calls are kept in cohorts by their start, and a call that ends leaves
+//! the cohort that best fits its duration. The total is exact, and the ages are estimates.
 
 use std::time::Duration;
 

@@ -2,7 +2,8 @@
 //!
 //! A *stall* is a few overdue calls with no answer since they began. A *pile* is many more overdue calls than the
 //! baseline explains, although the service answers others. Both limit callers whose `pool` is assumed, once they hold
-//! their share of it. A *total hang* is a long stall of many calls, and limits every caller. Before that, see `waiting`.
+//! their share of it. A *total hang* is a long stall of many calls, and limits every caller. Before that, see
+//! `waiting`.
 //!
 //! A trial is what the manual calls a probe during a hang. While a limit holds, calls are not retried, and each
 //! successful trial makes room for more. The same pacing applies to the probes of a tripped breaker.

@@ -68,7 +68,7 @@ fn cache_hits_during_a_hang_are_no_warm_up() {
 }
 
 #[test]
-fn an_initial_queue_is_forgotten_but_long_calls_beside_cache_hits_are_not() {
+fn initial_queue_is_forgotten_but_long_calls_are_kept() {
     let p90_after_trip = |took_ms: fn(u64) -> u64| {
         let mut baseline = after(20, took_ms);
         baseline.forget_queue(MonoTime::from_millis(21_000), Duration::from_secs(10));

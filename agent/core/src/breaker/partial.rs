@@ -1,9 +1,9 @@
 //! Quick errors do not trip a service that keeps serving other calls.
 //!
 //! Rejecting a call that would fail quickly frees no worker, and loses the calls that would succeed. So while the
-//! [successes continue](super::traffic), the default thresholds start [degraded mode](super::degraded) instead of a trip.
-//! Slow failures still trip, unless they are so slow that they may be outdated. So does a run of refused connections,
-//! which concern every operation, unless the service has already been seen to work in part.
+//! [successes continue](super::traffic), the default thresholds start [degraded mode](super::degraded) instead of a
+//! trip. Slow failures still trip, unless they are so slow that they may be outdated. So does a run of refused
+//! connections, which concern every operation, unless the service has already been seen to work in part.
 //!
 //! A timeout of 5 s or more counts as a quick error if it is within three times the usual latency. Longer ones trip
 //! from a rate of 75 %, or once successes stop for 1 s.

@@ -67,8 +67,8 @@ impl Traffic {
         *(if severity == Severity::Mild { &mut self.mild } else { &mut self.severe }) |= 1;
     }
 
-    /// Whether a failure would continue a short burst: failures come much faster than successes usually do, and successes
-    /// go on. They would stop if the service had used up its calls for this second.
+    /// Whether a failure would continue a short burst: failures come much faster than successes usually do, and
+    /// successes go on. They would stop if the service had used up its calls for this second.
     pub(super) fn is_in_burst(&self, now: MonoTime) -> bool {
         let Some(usual) = self.time_of(1) else { return false };
         let [first, latest] = self.burst;

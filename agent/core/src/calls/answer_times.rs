@@ -109,8 +109,8 @@ impl AnswerTimes {
         if waited >= LONG_WAIT { self.given_up_after(waited) } else { Outcome::Cancelled }
     }
 
-    /// Whether a wait was clearly longer than the usual latency. Where callers leave early, only fast calls are answered,
-    /// so a smaller margin would count every one of them.
+    /// Whether a wait was clearly longer than the usual latency. Where callers leave early, only fast calls are
+    /// answered, so a smaller margin would count every one of them.
     pub fn is_unusual(&self, waited: Duration) -> bool {
         waited >= self.patience().min(self.usual_times(1) * 3 / 2)
     }

@@ -53,7 +53,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_steady_demand_is_known_after_a_second_and_for_as_long_as_it_lasts() {
+    fn steady_demand_is_measured_after_one_second() {
         let mut demand = Demand::default();
         for call in 0..3_000 {
             let now = MonoTime::from_millis(60_000 + call * 20);
@@ -64,7 +64,7 @@ mod tests {
     }
 
     #[test]
-    fn nobody_asked_is_no_demand_and_a_gap_begins_anew() {
+    fn demand_is_zero_without_calls_and_restarts_after_a_gap() {
         let mut demand = Demand::default();
         assert_eq!(demand.rate(MonoTime::from_millis(5_000)), 0);
         (0..100).for_each(|call| demand.asked(MonoTime::from_millis(call * 10), 1));

@@ -221,12 +221,12 @@ mod tests {
     }
 
     #[test]
-    fn nothing_has_no_quantile() {
+    fn empty_histogram_has_no_quantile() {
         assert_eq!(Durations::default().quantile(500), None);
     }
 
     #[test]
-    fn what_takes_hours_is_counted_too() {
+    fn durations_beyond_the_cap_are_counted() {
         let mut durations = Durations::default();
         durations.note(Duration::MAX, 1);
         assert!(durations.quantile(1_000).unwrap() > Duration::from_secs(70 * 60));

@@ -128,7 +128,7 @@ fn no_service_stops_being_pinged_where_hosts_die() {
 }
 
 #[test]
-fn a_service_is_ill_for_all_when_all_who_ping_it_find_it_so() {
+fn service_is_unhealthy_on_all_hosts_when_all_pingers_fail() {
     let dead = ServiceName::parse("s3").unwrap();
     let mut cluster = Cluster::of(10, 5);
     cluster.pass(INTERVAL * 2, |_| true);
@@ -155,7 +155,7 @@ fn a_service_is_ill_for_all_when_all_who_ping_it_find_it_so() {
 
 /// One of the two pingers cannot reach the service: its network is broken, not the service.
 #[test]
-fn one_host_alone_makes_no_service_ill() {
+fn one_failing_pinger_does_not_make_a_service_unhealthy() {
     let mut cluster = Cluster::of(5, 1);
     let service = ServiceName::parse("s0").unwrap();
     cluster.pass(INTERVAL * 2, |_| true);
@@ -195,7 +195,7 @@ fn hosts_without_the_check_are_passed_over() {
 
 /// One side of a partition could not reach the service. Its failed pings must not count after the partition heals.
 #[test]
-fn pings_of_hosts_that_were_cut_off_count_only_once_they_are_made_anew() {
+fn pings_from_a_healed_partition_count_after_two_intervals() {
     let (me, service) = (HostId::new("me"), ServiceName::parse("s0").unwrap());
     let (mut checks, peers) = (Checks::new(me, 1), &mut Peers::default());
     let hosts = |lives| BTreeMap::from(["a", "b"].map(|host| (HostId::new(host), lives)));

@@ -80,14 +80,14 @@ impl Service {
 const SIX_HOURS: u32 = 6 * 36_000;
 
 #[test]
-fn a_dead_service_is_found_after_a_few_failures_more_where_more_fail_usually() {
+fn dead_service_needs_more_failures_to_trip_at_a_higher_baseline() {
     let needed = [0, 10, 50, 200].map(|baseline| Service::known(baseline).calls(100, 1_000).expect("it is dead"));
     assert!(needed.is_sorted() && needed[0] == 3 && needed[3] < 25, "{needed:?}");
 }
 
 #[test]
 #[ignore = "needs an optimized build"]
-fn what_fails_twice_as_often_is_found_and_what_fails_as_usual_is_not() {
+fn raised_failure_rate_trips_and_usual_rate_does_not() {
     for baseline in [0, 10, 50, 200] {
         let mut service = Service::known(baseline);
         assert_eq!(service.calls(500_000, baseline), None, "half a day of usual calls, {baseline} in a thousand");
@@ -97,7 +97,7 @@ fn what_fails_twice_as_often_is_found_and_what_fails_as_usual_is_not() {
 
 #[test]
 #[ignore = "needs an optimized build"]
-fn while_a_service_is_deployed_two_failures_trip_and_usual_ones_do_not() {
+fn deploy_trips_on_two_failures_but_rarely_on_usual_ones() {
     for baseline in [0, 10, 50, 200] {
         let mut service = Service::known(baseline);
         let before = service.dead();
@@ -130,7 +130,7 @@ fn one_failure_trips_where_the_policy_says_so_for_deploys() {
 
 #[test]
 #[ignore = "needs an optimized build"]
-fn what_fails_every_night_is_usual_at_night_alone() {
+fn nightly_failures_are_usual_only_at_night() {
     let mut service = Service::new(1);
     let (mut trips, mut by_day) = (Vec::new(), Vec::new());
     for _ in 0..4 {
@@ -151,7 +151,7 @@ fn what_fails_every_night_is_usual_at_night_alone() {
 }
 
 #[test]
-fn what_is_known_outlives_the_agent() {
+fn failure_baseline_survives_a_restart_for_a_day() {
     let service = Service::known(10);
     let mut next = FailureBaseline::default();
     next.restore(&service.baseline.kept(service.now), Duration::from_secs(60));
@@ -177,7 +177,7 @@ fn two_failures_never_trip() {
 
 #[test]
 #[ignore = "needs an optimized build"]
-fn bursts_that_led_to_nothing_are_usual() {
+fn harmless_failure_bursts_are_learned_as_usual() {
     let mut service = Service::known(0);
     let burst = |service: &mut Service| {
         let tripped = service.calls(12, 1_000).is_some();
@@ -194,7 +194,7 @@ fn bursts_that_led_to_nothing_are_usual() {
 }
 
 #[test]
-fn many_successes_at_once_are_many() {
+fn batch_of_successes_establishes_the_baseline() {
     let mut baseline = FailureBaseline::default();
     baseline.note(MonoTime::START, Span { calls: 1_000_000, failed: 0 }, Sensitivity::default(), false);
     assert!(baseline.is_known());

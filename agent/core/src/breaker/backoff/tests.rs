@@ -49,7 +49,7 @@ fn formula(multiplier_milli: u32, max: Duration, n: u32) -> Duration {
 
 proptest! {
     #[test]
-    fn waits_stay_within_their_step_and_their_jitter_and_repeat_with_their_seed(
+    fn waits_are_within_jitter_bounds_and_reproducible(
         multiplier in 1_000_u32..4_000,
         max_s in 1_u64..60,
         jitter in any_jitter(),
@@ -125,13 +125,13 @@ fn a_healthy_interval_counts_from_its_last_nanosecond_on() {
 }
 
 #[test]
-fn a_million_openings_stand_no_higher_than_the_first_that_reached_the_cap() {
+fn backoff_steps_stop_growing_at_the_cap() {
     let policy = policy(2_000, SECOND * 4, Jitter::None);
     assert_eq!(grown(&policy, 1_000_000), (SECOND * 4, 3));
 }
 
 #[test]
-fn growth_without_growth_stays_at_the_first_step() {
+fn multiplier_of_one_keeps_the_first_wait() {
     let policy = policy(1_000, SECOND * 4, Jitter::None);
     assert_eq!(grown(&policy, u32::MAX), (SECOND, 1));
 }

@@ -27,7 +27,7 @@ proptest! {
 
     /// This covers hedged calls, and users who are a little impatient.
     #[test]
-    fn who_waits_no_longer_than_twice_what_calls_take_says_nothing(
+    fn call_abandoned_within_twice_the_median_is_cancelled(
         answers in prop::collection::vec(1_u64..10_000, 1..60), waited in 0_u64..10_000,
     ) {
         let last = &answers[answers.len().saturating_sub(KEPT)..];
@@ -40,7 +40,7 @@ proptest! {
 }
 
 #[test]
-fn a_service_that_never_answered_anybody_is_judged_by_a_tenth_of_a_second() {
+fn without_answers_an_abandoned_call_times_out_from_100_ms() {
     let nothing = AnswerTimes::default();
     assert_eq!(nothing.given_up_after(Duration::from_millis(20)), Cancelled);
     assert_eq!(nothing.given_up_after(UNKNOWN - Duration::from_nanos(1)), Cancelled);
@@ -48,7 +48,7 @@ fn a_service_that_never_answered_anybody_is_judged_by_a_tenth_of_a_second() {
 }
 
 #[test]
-fn a_service_that_answers_in_a_millisecond_hangs_after_a_few_more() {
+fn abandoned_call_to_a_fast_service_times_out_from_25_ms() {
     let fast = after(&[1; KEPT]);
     assert_eq!(fast.given_up_after(Duration::from_millis(24)), Cancelled, "nobody measures so well");
     assert_eq!(fast.given_up_after(Duration::from_millis(25)), Timeout);
@@ -56,14 +56,14 @@ fn a_service_that_answers_in_a_millisecond_hangs_after_a_few_more() {
 }
 
 #[test]
-fn where_one_call_in_five_is_a_long_one_leaving_it_early_says_nothing() {
+fn frequent_long_calls_raise_the_wait_that_counts_as_timeout() {
     let mixed: Vec<u64> = (0..60).map(|n| if n % 5 == 0 { 2_000 } else { 5 }).collect();
     assert_eq!(after(&mixed).given_up_after(Duration::from_secs(3)), Cancelled);
     assert_eq!(after(&mixed).given_up_after(Duration::from_secs(6)), Timeout);
 }
 
 #[test]
-fn what_became_slower_is_usual_after_three_answers() {
+fn slower_latency_is_usual_after_three_answers() {
     let mut slower = vec![10; 40];
     slower.extend([500; SLOW_ONES + 1]);
     assert_eq!(after(&slower).given_up_after(Duration::from_secs(1)), Cancelled);

@@ -61,7 +61,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(1_000))]
 
     #[test]
-    fn they_count_what_a_list_of_all_calls_does_within_the_bucket_they_are_leaving(
+    fn spans_match_a_list_of_calls_within_one_bucket(
         calls in any_calls(),
         wait in prop_oneof![Just(0), 0_u64..100, 0_u64..100_000],
     ) {
@@ -91,7 +91,7 @@ proptest! {
     }
 
     #[test]
-    fn what_a_child_withdraws_leaves_what_its_siblings_put_in(
+    fn withdrawing_a_child_keeps_its_siblings_calls(
         calls in any_calls(),
         whose in prop::collection::vec(any::<bool>(), 60),
         wait in 0_u64..50_000,
@@ -111,7 +111,7 @@ proptest! {
     // If a parent is cleared after a child has added calls, the child later withdraws more than the parent has.
     #[test]
     #[ignore = "needs an optimized build"]
-    fn what_was_never_put_in_can_be_withdrawn_without_harm(mine in any_calls(), other in any_calls()) {
+    fn withdrawing_unrecorded_calls_keeps_spans_consistent(mine in any_calls(), other in any_calls()) {
         let now = MonoTime::from_millis(end_of(&mine).max(end_of(&other)));
         let mut own = spans_of(&mine);
         let before = own.counted(now);
@@ -124,7 +124,7 @@ proptest! {
     }
 
     #[test]
-    fn aged_testimony_stays_nested_loses_weight_with_age_and_says_nothing_after_the_longest_span(
+    fn aged_report_stays_nested_and_fades_to_nothing(
         calls in any_calls(),
         ages in prop::collection::vec(0_u64..70_000, 2),
     ) {
@@ -143,7 +143,7 @@ proptest! {
 
 // A single call that is reported at once is known to be the newest, so it counts for exactly the length of each span.
 #[test]
-fn a_call_told_at_once_counts_until_each_span_is_over() {
+fn call_reported_at_once_counts_until_each_span_is_over() {
     let mut own = OwnSpans::default();
     own.record(MonoTime::from_millis(1_000_000), FAILED);
     let told = own.counted(MonoTime::from_millis(1_000_000));
@@ -156,7 +156,7 @@ fn a_call_told_at_once_counts_until_each_span_is_over() {
 }
 
 #[test]
-fn a_span_is_heard_as_it_was_told_until_the_next_shorter_one_says_more() {
+fn aged_span_falls_back_to_shorter_spans_in_steps() {
     let mut told = [Span::default(); SPANS];
     told[1] = Span { calls: 100, failed: 10 };
     told[2..].fill(Span { calls: 400, failed: 130 });
@@ -169,7 +169,7 @@ fn a_span_is_heard_as_it_was_told_until_the_next_shorter_one_says_more() {
 
 // A real bucket never has 2^32 calls, but the code must not rely on that.
 #[test]
-fn counts_stop_at_their_end() {
+fn span_counts_saturate() {
     let full = Span { calls: u32::MAX, failed: u32::MAX };
     let mut own = OwnSpans { pending: full, ..OwnSpans::default() };
     own.record(MonoTime::START, FAILED);
@@ -199,7 +199,7 @@ fn rate_of(every_ms: u64, after_ms: u64) -> u32 {
 }
 
 #[test]
-fn a_rate_is_told_in_calls_per_thousand_seconds_with_four_bits() {
+fn rate_is_per_thousand_seconds_with_four_significant_bits() {
     assert_eq!(rate_of(60_000, 0), 15, "once a minute: 1 in 65.536 s");
     assert_eq!(rate_of(60_000, 200_000), 15);
     assert_eq!(rate_of(1_000, 200_000), 1_024);
@@ -216,11 +216,11 @@ fn an_agent_that_has_just_started_does_not_seem_idle_for_a_minute() {
 }
 
 #[test]
-fn a_burst_shorter_than_a_second_promises_no_more_than_itself_each_second() {
+fn short_burst_is_averaged_over_at_least_a_second() {
     assert!(rate_of(1, 20) <= 16_384);
 }
 
 #[test]
-fn it_stays_as_small_as_its_head_says() {
+fn own_spans_have_the_documented_size() {
     assert_eq!(size_of::<OwnSpans>(), 296);
 }

@@ -177,7 +177,7 @@ fn success_in(window: &mut TimeWindow, nanos: u64) {
 
 // Checks the edges of a bucket to the nanosecond: its start, its end, and the moment when it leaves the window.
 #[test]
-fn a_bucket_leaves_at_the_nanosecond_at_which_it_is_n_widths_old() {
+fn bucket_expires_exactly_when_it_is_n_widths_old() {
     const WIDTH: u64 = 1_000_000_000;
     let mut window = TimeWindow::new(Duration::from_nanos(WIDTH), 3, 0);
     success_in(&mut window, WIDTH);
@@ -189,7 +189,7 @@ fn a_bucket_leaves_at_the_nanosecond_at_which_it_is_n_widths_old() {
 
 // linkerd2-proxy once got stuck here on a 32-bit number of steps.
 #[test]
-fn sixty_idle_days_with_buckets_of_a_millisecond_cost_nothing_and_lose_nothing() {
+fn millisecond_buckets_work_after_sixty_idle_days() {
     const DAYS_60: u64 = 60 * 86_400 * 1_000_000_000;
     let mut window = TimeWindow::new(Duration::from_millis(1), 10, 0);
     success_in(&mut window, 0);
@@ -200,7 +200,7 @@ fn sixty_idle_days_with_buckets_of_a_millisecond_cost_nothing_and_lose_nothing()
 }
 
 #[test]
-fn the_end_of_time_is_a_time_too() {
+fn window_counts_a_call_at_the_maximum_time() {
     let mut window = TimeWindow::new(Duration::from_millis(1), 1_000, 0);
     success_in(&mut window, u64::MAX);
     assert_eq!(window.tally(MonoTime::from_nanos(u64::MAX)).counts().total, 1);
