@@ -10,8 +10,8 @@ use crate::connection::socket_path::Environment;
 use crate::connection::transport::Connector;
 use crate::error::{AskError, CallError};
 use crate::operators::admin::Reach;
-use crate::operators::display::documents::StatusDocument;
-use crate::wire::{CallReport, FallbackUse, HistoryPage, ServiceBaseline};
+use crate::operators::display::documents::{AnswerDocument, StatusDocument};
+use crate::wire::{CallReport, FallbackUse, HistoryPage, Rejection, ServiceBaseline, ServiceDetails};
 
 impl Service {
     /// The earlier name of [`Service::bulkhead`].
@@ -64,5 +64,13 @@ impl<'a> StatusDocument<'a> {
     #[must_use]
     pub fn with_usual(self, usual: &'a [ServiceBaseline]) -> Self {
         self.with_baselines(usual)
+    }
+}
+
+impl<'a> AnswerDocument<'a> {
+    /// The earlier name of [`AnswerDocument::rejected`].
+    #[must_use]
+    pub fn refused(service: &'a str, rejection: &'a Rejection, details: Option<&'a ServiceDetails>) -> Self {
+        Self::rejected(service, rejection, details)
     }
 }

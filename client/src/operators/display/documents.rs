@@ -127,7 +127,8 @@ pub enum AnswerDocument<'a> {
     /// The call is allowed.
     Granted(GrantedDocument<'a>),
     /// The call is rejected.
-    Rejected(RejectedDocument<'a>),
+    // Releases up to 0.1.1 have this name and that of its document in their API.
+    Refused(RefusedDocument<'a>),
 }
 
 /// A permit for an allowed call.
@@ -150,7 +151,7 @@ pub struct GrantedDocument<'a> {
 /// A rejected call.
 #[derive(Debug, Serialize)]
 #[cfg_attr(feature = "_schema", derive(schemars::JsonSchema))]
-pub struct RejectedDocument<'a> {
+pub struct RefusedDocument<'a> {
     service: &'a str,
     allowed: bool,
     rejection: &'a Rejection,
@@ -497,7 +498,7 @@ impl<'a> AnswerDocument<'a> {
     /// The call may not go ahead.
     #[must_use]
     pub fn rejected(service: &'a str, rejection: &'a Rejection, details: Option<&'a ServiceDetails>) -> Self {
-        Self::Rejected(RejectedDocument { service, allowed: false, rejection, name: details.map(NameDocument::of) })
+        Self::Refused(RefusedDocument { service, allowed: false, rejection, name: details.map(NameDocument::of) })
     }
 }
 
