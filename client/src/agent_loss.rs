@@ -1,7 +1,7 @@
 //! The policy for calls while no agent answers.
 //!
 //! By default they go ahead, because a breaker must not cause an outage. To protect a dependency at any cost, a client
-//! can keep the last known decision or refuse all calls.
+//! can keep the last known decision or reject all calls.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Mutex, PoisonError};
@@ -15,12 +15,13 @@ use crate::wire::FailureCode;
 /// What happens to calls while no agent answers.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum OnAgentLoss {
-    /// They go ahead, unless the [local breaker](crate::Client::with_local_breaker) rejects them.
+    /// Fail open: calls are allowed, unless the [in-process breaker](crate::Client::with_local_breaker) rejects them.
     #[default]
     Open,
-    /// Services that were last known to be refused stay refused for this long. All other calls go ahead.
+    /// If a service's last known decision was a rejection, its calls are rejected for this long after it. All other
+    /// calls are allowed.
     LastKnown(Duration),
-    /// They are refused.
+    /// Fail closed: calls are rejected.
     Closed,
 }
 
@@ -132,21 +133,21 @@ mod tests {
     use crate::wire::{Evidence, Failure, Reason, Rejection, State, Word};
 
     #[test]
-    fn a_client_refuses_only_as_it_was_told_to() {
+    fn on_agent_loss_decides_which_calls_are_rejected() {
         let now = Instant::now();
         let (gone, last) = (AskError::QueueFull, LastRejection::default());
         let wrong = AskError::Failed(Failure { code: FailureCode::InvalidName, text: String::new() });
         let ttl = Duration::from_secs(10);
-        let refuses = |mode: OnAgentLoss, after, why| mode.rejects(now + after, why, &last).is_some();
-        assert!(!refuses(OnAgentLoss::Open, Duration::ZERO, &gone));
-        assert!(refuses(OnAgentLoss::Closed, Duration::ZERO, &gone));
-        assert!(!refuses(OnAgentLoss::Closed, Duration::ZERO, &wrong), "the name will never be guarded");
-        assert!(!refuses(OnAgentLoss::LastKnown(ttl), Duration::ZERO, &gone), "nothing is known");
+        let rejects = |mode: OnAgentLoss, after, why| mode.rejects(now + after, why, &last).is_some();
+        assert!(!rejects(OnAgentLoss::Open, Duration::ZERO, &gone));
+        assert!(rejects(OnAgentLoss::Closed, Duration::ZERO, &gone));
+        assert!(!rejects(OnAgentLoss::Closed, Duration::ZERO, &wrong), "the name will never be guarded");
+        assert!(!rejects(OnAgentLoss::LastKnown(ttl), Duration::ZERO, &gone), "nothing is known");
         last.record_rejection(now, Rejected::by_page(Word::NOBODY, 0));
-        assert!(refuses(OnAgentLoss::LastKnown(ttl), ttl - Duration::from_nanos(1), &gone));
-        assert!(!refuses(OnAgentLoss::LastKnown(ttl), ttl, &gone));
+        assert!(rejects(OnAgentLoss::LastKnown(ttl), ttl - Duration::from_nanos(1), &gone));
+        assert!(!rejects(OnAgentLoss::LastKnown(ttl), ttl, &gone));
         last.granted();
-        assert!(!refuses(OnAgentLoss::LastKnown(ttl), Duration::ZERO, &gone));
+        assert!(!rejects(OnAgentLoss::LastKnown(ttl), Duration::ZERO, &gone));
     }
 
     #[test]

@@ -1,8 +1,8 @@
 //! A blocking client for threads without tokio.
 //!
-//! The calling thread reads decisions from the page. A background thread, shared by all handles, does the rest. It ends
-//! once the last handle is dropped and all reports are sent. The thread does not survive a `fork`, so the child needs
-//! its own client: calls through the inherited one go unguarded whenever they would need the agent.
+//! The calling thread reads the agent's decisions from shared memory. A background thread, shared by all handles, does
+//! the rest. It ends once the last handle is dropped and all reports are sent. The thread does not survive a `fork`, so
+//! the child needs its own client: calls through the inherited one go unguarded whenever they would need the agent.
 //!
 //! ```no_run
 //! use breaker_client::CallReport;
@@ -60,7 +60,7 @@ pub struct Client {
     thread: Arc<Thread>,
 }
 
-/// The calls to one service. Cheap to clone; keep one per service.
+/// A handle for the calls to one service. It is cheap to clone; keep one per service.
 #[derive(Clone, Debug)]
 pub struct Service {
     service: crate::Service,
@@ -89,7 +89,7 @@ impl Thread {
             Ok(Ok(permit)) => Ok(permit),
             // After a fork no thread would notice that the page is stale.
             Ok(Err(_)) if self.is_of_another_process() => Ok(service.acquire().unguarded(FORKED)),
-            Ok(refused) => refused,
+            Ok(rejected) => rejected,
             // After a fork no thread would end the wait.
             Err(acquire) if self.is_of_another_process() => Ok(acquire.unguarded(FORKED)),
             Err(acquire) => self.runtime.block_on(acquire.without_event()),
@@ -206,7 +206,7 @@ impl Client {
         }
     }
 
-    /// Returns the async client, for requests outside the call path.
+    /// Returns the async client, for requests other than guarded calls, such as status queries.
     #[must_use]
     pub fn client(&self) -> &crate::Client {
         &self.client
@@ -218,7 +218,7 @@ impl Service {
     /// if no agent answers.
     ///
     /// # Errors
-    /// [`Rejected`] if the call is refused.
+    /// [`Rejected`] if the call is rejected.
     ///
     /// # Panics
     /// Inside a tokio task, which must not block. Use [`crate::Service`] there.
@@ -230,7 +230,7 @@ impl Service {
     /// Like [`Self::acquire`], with options for this call.
     ///
     /// # Errors
-    /// [`Rejected`] if the call is refused.
+    /// [`Rejected`] if the call is rejected.
     #[inline]
     pub fn acquire_with(&self, options: AcquireOptions) -> Result<Permit<'_>, Rejected> {
         self.wait_for(self.service.acquire_with(options))
@@ -247,7 +247,7 @@ impl Service {
     /// interrupted; if it exceeds the policy's timeout, it is reported as a timeout afterwards.
     ///
     /// # Errors
-    /// [`CallError`] says whether the call was refused or failed.
+    /// [`CallError`] says whether the call was rejected or failed.
     pub fn call<T, E>(
         &self,
         call: impl FnOnce() -> Result<T, E>,
@@ -267,7 +267,7 @@ impl Service {
         Ok(Self::run_permitted(permit, None, call, CallReport::of_result))
     }
 
-    /// See [`crate::Service::call_with_retry`]. A good answer that comes after the policy's timeout is not retried.
+    /// See [`crate::Service::call_with_retry`]. A call that succeeds after the policy's timeout is not retried.
     ///
     /// # Errors
     /// [`CallError`] of the last attempt.

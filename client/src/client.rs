@@ -103,7 +103,8 @@ impl Client {
         client
     }
 
-    /// Like [`Self::connect_with`], but the caller runs the background task. It ends with the last client and permit.
+    /// Like [`Self::connect_with`], but returns the background task for the caller to run. The task ends when the last
+    /// client and permit have been dropped.
     pub fn unspawned(connector: Connector, options: &Options) -> (Self, impl Future<Output = ()> + Send + use<>) {
         let tally = Arc::new(LiveCounters::default());
         let (queue, requests) = queue::channel(options.queue_len(), &tally);
@@ -133,8 +134,9 @@ impl Client {
         (Self { shared: Arc::new(shared), wait_us: 0 }, link.run())
     }
 
-    /// Turns on a breaker in the process, for this client and all its clones. It decides the calls that would be
-    /// unguarded because no agent answers. Its rejections have the code `local_breaker`. The first settings stay.
+    /// Turns on the in-process breaker, for this client and all its clones. It decides the calls that would be
+    /// unguarded because no agent answers. Its rejections have the code `local_breaker`. If this method is called
+    /// again, the first settings remain in effect.
     #[must_use]
     pub fn with_local_breaker(self, settings: LocalBreaker) -> Self {
         self.shared.local_breaker.get_or_init(|| settings);
@@ -143,31 +145,34 @@ impl Client {
         self
     }
 
-    /// Sets how long a call may wait for its permit before it is rejected, for any cause. The default is zero. It applies
-    /// to this handle, and to the clones, services and adapters that are then made from it.
+    /// Sets how long a call may wait for its permit before it is rejected. This covers every cause of rejection, such
+    /// as an open breaker, `max_concurrent` or `rate_limit`. The default is zero. It applies to this handle, and to the
+    /// clones, services and adapters that are then made from it.
     ///
-    /// Calls wait in the order of their arrival. A wait of over 3 s marks a job: its calls go last while capacity is short,
-    /// and its retries need no budget. Dropping the future ends the wait, and so does the task's deadline, early enough for
-    /// the call to complete. Beyond 100,000 waiting calls, further ones are rejected at once. Waiting calls are
-    /// also rejected if the background task stops.
+    /// Calls wait in the order of their arrival. A wait of over 3 s marks the caller as a job: its calls go last while
+    /// capacity is short, and its retries need no budget. Dropping the future ends the wait, and so does the task's
+    /// deadline, early enough for the call to complete. Beyond 100,000 waiting calls, further ones are rejected at
+    /// once. Waiting calls are also rejected if the background task stops.
     #[must_use]
     pub fn with_wait(self, wait: Duration) -> Self {
         Self { wait_us: micros(wait.min(WAIT_MAX)), ..self }
     }
 
-    /// Tells the agent that others call this process by this name, so that it can find the root cause of an outage. It is
-    /// cheap enough for every request. Invalid names, and those after the first 64, are ignored.
+    /// Tells the agent that this process implements `service`, under the name that its callers use. The agent uses this
+    /// to find the root cause of an outage. It is cheap enough to call for every request. Invalid names, and those
+    /// after the first 64, are ignored.
     pub fn serves(&self, service: &str) {
         self.shared.served.add(service);
     }
 
-    /// Reports a call made without asking. It never waits; what cannot be sent is dropped and counted.
+    /// Reports a call that was made without a permit. It never waits; a report that cannot be sent is dropped and
+    /// counted in [`Client::counters`].
     pub fn report_unasked(&self, service: &str, call: CallReport) {
         self.report_batch(vec![BatchEntry { service: service.to_owned(), call, repeat: 1 }]);
     }
 
-    /// Reports calls made without asking, in as many messages as it takes. It never waits; what cannot be sent is
-    /// dropped and counted.
+    /// Reports calls that were made without a permit, in as many messages as needed. It never waits; reports that
+    /// cannot be sent are dropped and counted in [`Client::counters`].
     pub fn report_batch(&self, entries: Vec<BatchEntry>) {
         for entries in crate::fast_path::frame_split::messages(entries) {
             let calls = entries.iter().map(|entry| u64::from(entry.repeat)).sum();
@@ -318,8 +323,8 @@ impl Client {
     /// The extra wait is counted in turns, not by the clock. In a busy runtime each turn takes as long as the run
     /// queue, so the background task always gets its turns to send the request and read the answer.
     ///
-    /// The page cannot decide for a service without a slot. If the agent may refuse it, the wait lasts while the agent
-    /// is live.
+    /// The page cannot decide for a service without a slot. If the agent may reject its calls, the wait lasts while the
+    /// agent is live.
     pub(crate) async fn exchange_patiently(
         &self,
         entry: &ServiceEntry,

@@ -6,24 +6,24 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// Counts since the client was made; they only grow.
+/// A client's counts since it was created. They only increase.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Counters {
-    /// Calls let through, by the agent or its page.
+    /// Calls that were allowed, by a response of the agent or by a decision in its shared memory (the page).
     pub granted: u64,
-    /// Calls refused, by the agent or its page.
+    /// Calls that were rejected, by a response of the agent or by a decision on the page.
     pub rejected: u64,
-    /// Of both, those decided by the page, without asking.
+    /// The allowed and rejected calls that were decided from the page, without a request to the agent.
     pub by_page: u64,
-    /// Calls let through without an answer from the agent (fail open).
+    /// Calls that were allowed without an answer from the agent (fail open).
     pub unguarded: u64,
     /// Calls for which the agent did not answer in time.
     pub late: u64,
-    /// Grants that arrived after the caller gave up, and were returned.
+    /// Permits that arrived after the caller had stopped waiting, and were returned to the agent.
     pub given_back: u64,
     /// Calls whose outcome was not sent: their connection had ended, or the agent stayed unavailable.
     pub reports_lost: u64,
-    /// Calls whose outcome the agent rejected or did not acknowledge.
+    /// Calls whose report the agent refused or did not acknowledge.
     pub reports_failed: u64,
     /// Connections that completed the handshake.
     pub connections: u64,

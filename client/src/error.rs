@@ -50,7 +50,7 @@ pub struct Rejected {
     word: Word,
     /// In nanoseconds of the host's monotonic clock; 0 if unknown.
     until: u64,
-    /// Empty if the page refused a call without an adapter.
+    /// Empty if the page rejected a call without an adapter.
     details: ColdBox<Details>,
 }
 
@@ -85,16 +85,16 @@ impl Eq for ClientError {}
 enum RejectedBy {
     /// The agent itself, or the local breaker.
     Breaker(Rejection),
-    /// This client, which is configured to refuse calls while no agent answers.
+    /// This client, which is configured to reject calls while no agent answers.
     NoAgent(AskError),
     /// This client's bulkhead, which is at this limit.
     Saturated(u32),
 }
 
-/// Why a guarded call has no value.
+/// Why a guarded call returned no value.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum CallError<E> {
-    /// The call was refused and not made.
+    /// The call was rejected and not made.
     Rejected(Rejected),
     /// The call was dropped after the policy's or the caller's timeout.
     Timeout(Duration),
@@ -102,11 +102,12 @@ pub enum CallError<E> {
     Failed(E),
 }
 
-/// A rejection, or a call that the guard has dropped at its timeout.
+/// An error of the guard rather than of the call: a rejection, or a timeout after which the guard dropped the call.
 pub type GuardError = CallError<Infallible>;
 
 impl<E> CallError<E> {
-    /// Converts the call's own error as `?` would without a guard, and any other as a [`GuardError`].
+    /// Converts this into the caller's error type. The call's own error is converted as `?` would convert it without a
+    /// guard. A rejection or a timeout is converted from a [`GuardError`].
     ///
     /// ```
     /// use breaker_client::CallError;
@@ -129,7 +130,7 @@ impl<E> CallError<E> {
 }
 
 impl<E: Into<Box<dyn std::error::Error + Send + Sync>>> CallError<E> {
-    /// Returns the call's own error unchanged, or else a `CallError<Infallible>`.
+    /// Boxes the call's own error unchanged, and a rejection or a timeout as a [`GuardError`].
     ///
     /// [`CallError::Failed`] has no `source()`, because `E` need not be an error. Use this for code that searches the
     /// sources.
@@ -149,7 +150,7 @@ impl<E: std::fmt::Display> std::fmt::Display for CallError<E> {
     }
 }
 
-/// A generic type cannot be found by downcasting, so the source is what identifies a rejection or a timeout in a chain.
+/// The source identifies a rejection or a timeout in a chain of errors, because downcasting cannot find a generic type.
 impl<E: std::fmt::Debug + std::fmt::Display> std::error::Error for CallError<E> {
     fn source(&self) -> Option<&(dyn std::error::Error + 'static)> {
         match self {
@@ -262,8 +263,8 @@ impl Rejected {
         self.details.get().is_some_and(|details| details.is_unconfirmed)
     }
 
-    /// Returns the reason's code, such as `failure_rate`. The cause of a trip arrives in the background, and until then
-    /// the code is `breaker_open`.
+    /// Returns the reason's code, such as `failure_rate`, `max_concurrent` or `rate_limited`. The client fetches the
+    /// cause of a trip in the background, and until it arrives the code is `breaker_open`.
     #[must_use]
     pub fn code(&self) -> Cow<'_, str> {
         Cow::Borrowed(match self.rejected_by() {
@@ -281,20 +282,21 @@ impl Rejected {
         })
     }
 
-    /// Returns whether a concurrency limit of this process or host refused the call. That says nothing about the
-    /// service. It is false for a rejection with the code `calls_overdue`.
+    /// Returns whether a concurrency limit of this process or host rejected the call. Such a rejection says nothing
+    /// about the service's health. It is false for the codes `calls_overdue` and `rate_limited`.
     #[must_use]
     pub fn is_saturated(&self) -> bool {
         match self.rejected_by() {
             Some(RejectedBy::Saturated(_)) => true,
             Some(RejectedBy::Breaker(rejection)) => rejection.reason.code == "max_concurrent",
             Some(RejectedBy::NoAgent(_)) => false,
-            // The page refuses a closed service only for a limit. That on overdue calls also forbids retries.
+            // The page rejects a closed service's calls only for a limit. The limit on overdue calls also forbids
+            // retries.
             None => self.word.decision().is_some_and(|of| of.state == State::Closed && of.retry == Retry::Yes),
         }
     }
 
-    /// Returns whether a drill refused or failed the call, to test how this program reacts.
+    /// Returns whether a drill rejected or failed the call, to test how this program reacts.
     #[must_use]
     pub fn is_drill(&self) -> bool {
         matches!(self.rejected_by(), Some(RejectedBy::Breaker(rejection)) if rejection.reason.code == DRILL)
@@ -311,7 +313,8 @@ impl Rejected {
         }
     }
 
-    /// Returns the state of the refusing breaker, the service's or an ancestor's; Closed if no breaker refused.
+    /// Returns the state of the breaker that rejected the call, which is the service's or an ancestor's. It is
+    /// [`State::Closed`] if no breaker rejected the call.
     #[must_use]
     pub fn state(&self) -> State {
         match self.rejected_by() {
@@ -321,7 +324,7 @@ impl Rejected {
         }
     }
 
-    /// Whose evidence the refusal rests on.
+    /// Returns the source of the evidence for the rejection.
     #[must_use]
     pub fn evidence(&self) -> Evidence {
         match self.rejected_by() {
@@ -331,8 +334,9 @@ impl Rejected {
         }
     }
 
-    /// Returns the full rejection if it is from a request to the agent or from the local breaker. If the page refused
-    /// the call, use [`crate::Client::query`]; the reason is also in the `Display` text.
+    /// Returns the full rejection if it came from a request to the agent or from the in-process breaker. Returns `None`
+    /// otherwise, as when the decision was read from shared memory. In that case use [`crate::Client::query`]; the
+    /// reason is also in the `Display` text.
     #[must_use]
     pub fn rejection(&self) -> Option<&Rejection> {
         match self.rejected_by() {

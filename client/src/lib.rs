@@ -1,4 +1,4 @@
-//! Ask the host's agent whether a call may go ahead, and report how it went.
+//! A client for breakerd: ask this host's agent whether a call is allowed, and report its outcome.
 //!
 //! ```no_run
 //! # async fn example() -> Result<(), Box<dyn std::error::Error>> {
@@ -14,16 +14,37 @@
 //! # }
 //! ```
 //!
-//! Without an agent, or with one that is stopped, full or confused, calls go ahead: [`Client::acquire`] returns a permit
-//! whose [`Permit::standing`] is [`Fixtureing::Unguarded`], and [`Client::counters`] counts it. A busy application is not a
-//! lost agent: while the agent's heartbeat continues, its refusals and limits hold, however late its answers are read.
-//! [`Client::with_local_breaker`] adds a small breaker in the process for the time without an agent.
+//! By default, calls are allowed if the agent is missing, stopped, at its connection limit, or sends invalid responses.
+//! [`Client::acquire`] then returns a permit whose [`Permit::standing`] is [`Standing::Unguarded`], and
+//! [`Client::counters`] counts the call. A busy application does not mistake its own delay for a lost agent: while the
+//! agent's heartbeat continues, its rejections and limits apply, however late its responses are read.
+//! [`Client::with_local_breaker`] adds a small in-process breaker, which decides while no agent answers.
+//!
+//! # Terms
+//!
+//! - A *guard* wraps a call: it acquires a permit, runs the call and reports the outcome. [`Service::call`], the layers
+//!   and the middleware are guards.
+//! - A service's *path* is its name, such as `payments`. `payments/refunds` is an *endpoint* of that *parent*.
+//! - The *page* is shared memory in which the agent publishes its decisions, so that most calls need no request.
+//! - The *kind* of a failure is a short label, such as `connect` or `http_503`.
+//!
+//! Some released names differ from the manual's words:
+//!
+//! | in this API | in the manual |
+//! |---|---|
+//! | `granted`, `refused` | allowed, rejected |
+//! | `Standing` | why a call was allowed |
+//! | `Opening` | a cluster-wide trip |
+//! | `standing_hosts`, and the flag `standing` | hosts whose breaker has tripped |
+//! | `Hearsay` | peer reports alone |
+//! | `place` | a slot |
+//! | [`LocalBreaker`] | the in-process breaker |
 //!
 //! # Features
 //!
 //! | feature | adds |
 //! |---|---|
-//! | `fallback` | the module `fallback`: what to return when a call is refused or fails |
+//! | `fallback` | the module `fallback`: what to return when a call is rejected or fails |
 //! | `http` | the module `classify`: HTTP and gRPC responses as outcomes |
 //! | `tower` | the module `layer`: a layer for hyper, axum and tonic |
 //! | `reqwest` | the module `middleware`: a middleware for reqwest |

@@ -9,7 +9,7 @@ use std::sync::{Arc, PoisonError, RwLock};
 use crate::error::Rejected;
 use crate::wire::State;
 
-/// What the listener of [`crate::Client::set_listener`] receives.
+/// An event for the listener that [`crate::Client::set_listener`] has set.
 #[derive(Clone, Copy, Debug)]
 #[non_exhaustive]
 pub enum BreakerEvent<'e> {

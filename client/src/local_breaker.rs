@@ -9,12 +9,15 @@ use tokio::time::Instant;
 
 use crate::wire::{CallReport, Evidence, Outcome, Reason, Rejection, State};
 
-/// The settings of [`crate::Client::with_local_breaker`]. The default is 5 failures and 5 seconds.
+/// The settings of the in-process breaker ([`crate::Client::with_local_breaker`]). By default it opens after 5
+/// consecutive failures, and waits 5 seconds before a probe.
 ///
-/// The breaker starts half-open if the agent's was open or half-open. A success or an ignored answer resets its count.
-/// A probe is not retried, and frees its slot if it is cancelled or still runs after another wait. An abandoned call
-/// counts as a timeout if no other was answered meanwhile, and it ran for twice the latest latency, within 90 ms to
-/// 1 s. `OnAgentLoss` applies before this breaker.
+/// - The breaker starts half-open if the agent's breaker was open or half-open.
+/// - A success or an ignored outcome resets the count of failures.
+/// - A probe is not retried. Another probe may start if it is cancelled, or if it still runs after one more wait.
+/// - An abandoned call counts as a timeout if no other call was answered while it ran, and it ran for twice the latest
+///   latency. That threshold is at least 90 ms and at most 1 s.
+/// - [`crate::OnAgentLoss`] applies before this breaker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LocalBreaker {
     failures: u32,

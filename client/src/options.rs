@@ -15,21 +15,25 @@ pub struct Options {
     /// How long to wait for the agent, including connecting. The default of 5 ms is a hundred times what an idle agent
     /// needs, and small next to the guarded call. Capped at [`DEADLINE_MAX`].
     ///
-    /// A call that the agent may refuse waits longer, because a busy host delays answers too: until the agent has been
-    /// silent for another 250 ms. Later calls then wait only for the deadline until it answers again.
-    /// While the agent answers other requests, the wait lasts up to 2 s.
+    /// A call that the agent may reject waits longer, because a busy host delays responses too. It waits until the
+    /// agent has been silent for another 250 ms, or for up to 2 s while the agent answers other requests. After such a
+    /// silence, later calls wait only for the deadline, until the agent answers again.
     ///
-    /// An unanswered call is rejected if it needs a permit for a ramp, a limit or a probe, for as long as the agent's
-    /// decisions are valid. One that is only tracked, in a drill or with `enforce` below 100%, is allowed after the
-    /// deadline. A process's first call to a service is allowed too, after up to a second if the agent restricts any
-    /// service, and after 250 ms if the process has never been connected.
+    /// If the agent does not answer in time:
+    ///
+    /// - A call that needs a permit for a ramp, a limit or a probe is rejected, for as long as the agent's published
+    ///   decisions are valid.
+    /// - A call that the agent only tracks, in a drill or with `enforce` below 100%, is allowed after the deadline.
+    /// - A process's first call to a service is allowed too: after up to a second if the agent restricts any service,
+    ///   and after 250 ms if the process has never been connected.
     pub deadline: Duration,
     /// The length of the request queue, 1 to 65,536. The default of 1,024 is what a busy process sends within one
-    /// deadline. More costs memory and yields only late answers. While the agent answers, calls that wait for a permit
-    /// have room beyond that.
+    /// deadline. A longer queue costs memory, and its further requests are answered too late. While the agent answers,
+    /// calls that wait for a permit may exceed this length.
     pub queue_max: usize,
-    /// Whether to read decisions from the agent's shared page; on by default. If off, every call asks the agent, and
-    /// every rejection carries its full reasons. The client then sees no heartbeat, so every late call goes unguarded.
+    /// Whether to read decisions from the page, the agent's shared memory; on by default. If it is off, every call asks
+    /// the agent, and every rejection carries its full reasons. The client then sees no heartbeat, so every call that
+    /// the agent does not answer in time goes unguarded.
     pub use_page: bool,
     /// What happens to calls while no agent answers; by default they go ahead.
     pub on_agent_loss: OnAgentLoss,
@@ -44,8 +48,9 @@ pub struct AcquireOptions {
     pub timeout: Option<Duration>,
     /// How long to wait for the agent, instead of [`Options::deadline`]. This wait is never extended.
     pub deadline: Option<Duration>,
-    /// How long to wait for another call to end when the host is at `max_concurrent`; zero by default.
-    /// [`crate::Client::with_wait`] covers every cause of rejection. With both, the longer wait does.
+    /// How long to wait for another call to end when the host is at `max_concurrent`; zero by default. The wait of
+    /// [`crate::Client::with_wait`] covers every cause of rejection, including `rate_limit`. If both are set, the
+    /// longer one applies to every cause.
     pub wait: Duration,
     /// Which side measures the latency, if the policy judges it.
     pub measured_by: MeasuredBy,
@@ -54,15 +59,15 @@ pub struct AcquireOptions {
 /// Which side measures a call's latency.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum MeasuredBy {
-    /// The library, from the grant to the report.
+    /// The library measures the time from the permit to the report.
     #[default]
     Library,
-    /// The caller, which includes it in the report.
+    /// The caller measures the latency, and includes it in the report.
     Caller,
 }
 
 impl Options {
-    /// The defaults with another deadline.
+    /// Returns the default options with this deadline.
     #[must_use]
     pub fn with_deadline(deadline: Duration) -> Self {
         Self { deadline, ..Self::default() }

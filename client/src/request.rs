@@ -1,8 +1,8 @@
-//! Request scopes, which let a request that has begun finish.
+//! Request scopes, which let an incoming request finish once it has begun to call a service.
 //!
 //! Once a call in a scope has succeeded, a recovering or overloaded service accepts the scope's next 50 calls for 30 s,
-//! and rejects new requests instead. An open breaker, `max_concurrent` and the worker pool still apply.
-//! In that pool, all calls of a scope hold one worker.
+//! and rejects the calls of new requests instead. An open breaker, `max_concurrent`, `rate_limit` and the worker pool
+//! still apply. In that pool, all calls of a scope hold one worker.
 //!
 //! ```no_run
 //! # async fn render_page() {}

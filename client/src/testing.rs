@@ -28,7 +28,7 @@ use crate::wire::{
 };
 use crate::{Client, Connector, Options, blocking};
 
-/// Stands in for the agent, inside the test's process. Every change applies to the very next call. Clones share their
+/// A fake agent that runs inside the test's process. Every change applies to the very next call. Clones share their
 /// breakers, which are all closed at first.
 ///
 /// Like the agent, it does not guard a service with an invalid name: the permit is [`crate::Standing::Unguarded`], and

@@ -1,15 +1,15 @@
-//! The protocol between an application and the agent on its host: hello, frames, and the one codec.
+//! The protocol between an application and the agent on its host: the handshake, the frames, and their codec.
 //!
-//! A connection opens with eight bytes from the client, `BRKD` and the lowest and highest protocol version it speaks
-//! (two u16), and eight from the agent, `BRKD`, the version chosen, and a [`Greeting`] code. After that both sides
-//! send frames: a u32 length, then that many bytes of bincode (standard configuration: little endian, variable-length
-//! integers). All integers outside bincode are little endian too. Requests carry an id chosen by the client and may be
-//! pipelined; every answer carries the id of its request.
+//! A connection begins with an exchange of *hellos*. The client sends eight bytes: `BRKD`, and the lowest and highest
+//! protocol version that it supports (two u16). The agent responds with eight bytes: `BRKD`, the chosen version, and a
+//! [`Greeting`] code. After that both sides send frames: a u32 length, then that many bytes of bincode (standard
+//! configuration: little endian, variable-length integers). All integers outside bincode are little endian too.
+//! Requests carry an ID chosen by the client and may be pipelined; every response carries the ID of its request.
 //!
-//! This module is the only place that names bincode, for the socket and for everything else the agent encodes. It
-//! always decodes with a limit, because a length prefix of a few bytes can otherwise ask for gigabytes of memory, and
-//! refuses trailing bytes, so that a message means one thing only. The enums are frozen, because released programs
-//! match them exhaustively. New queries and commands use the JSON connection.
+//! This module is the only one that uses bincode directly, for the socket and for everything else that the agent
+//! encodes. It always decodes with a limit, because a length prefix of a few bytes could otherwise request gigabytes of
+//! memory. It refuses trailing bytes, so that a message has only one meaning. The enums are frozen, because released
+//! programs match them exhaustively. New queries and commands use the JSON connection.
 
 mod baseline;
 mod call;

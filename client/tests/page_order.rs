@@ -20,18 +20,18 @@ impl SharedWord for Shared {
 #[test]
 fn a_decision_is_never_read_with_the_time_of_an_earlier_one() {
     loom::model(|| {
-        let place = Arc::new([Shared(AtomicU64::new(1)), Shared(AtomicU64::new(1))]);
+        let slot = Arc::new([Shared(AtomicU64::new(1)), Shared(AtomicU64::new(1))]);
         let writer = {
-            let place = Arc::clone(&place);
+            let slot = Arc::clone(&slot);
             thread::spawn(move || {
                 for number in [2, 3] {
-                    write_slot([&place[0], &place[1]], Word(number), number);
+                    write_slot([&slot[0], &slot[1]], Word(number), number);
                 }
             })
         };
         let mut before = 0;
         for _ in 0..2 {
-            let (Word(decision), time) = read_slot([&place[0], &place[1]]);
+            let (Word(decision), time) = read_slot([&slot[0], &slot[1]]);
             assert!(time >= decision, "decision {decision} with the time of {time}");
             assert!(decision >= before, "decisions come in their order");
             before = decision;

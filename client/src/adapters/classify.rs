@@ -28,7 +28,7 @@ use http::{HeaderMap, StatusCode};
 
 use crate::wire::{CallReport, Outcome};
 
-/// Names the service that a request is for: its host, its route, a header.
+/// A function that returns the name of the service that a request is for, such as its host, its route or a header.
 pub type KeyOf<R> = Arc<dyn for<'r> Fn(&'r R) -> Cow<'r, str> + Send + Sync>;
 
 /// Returns the host and optional port of an authority, without the user name and password.
@@ -111,7 +111,7 @@ judged_by_presence!((), String, &'static str);
 /// The failure kind of a call that got no response.
 const CONNECT: &str = "connect";
 
-/// Classifies an HTTP response. A 429 or 503 carries its `Retry-After`.
+/// Classifies an HTTP response. The report of a 429 or 503 includes the wait from its `Retry-After` header.
 #[must_use]
 pub fn http_answer(status: StatusCode, headers: &HeaderMap) -> CallReport {
     if let Some(code) = grpc_status(headers) {
@@ -176,7 +176,7 @@ mod tests {
     }
 
     #[test]
-    fn what_the_server_did_wrong_counts_and_what_the_caller_did_does_not() {
+    fn server_errors_count_and_client_errors_are_ignored() {
         let outcome = |status| http_answer(StatusCode::from_u16(status).unwrap(), &HeaderMap::new()).outcome;
         for (status, expected) in [
             (200, Outcome::Success),

@@ -7,7 +7,8 @@ use crate::wire::{CallReport, Outcome};
 
 impl CallReport {
     /// Classifies a database error by its SQLSTATE and the server's message. Lost connections, timeouts, shutdowns and
-    /// exhausted resources count. Constraint violations, bad statements and other answers are ignored.
+    /// exhausted resources count against the service. Constraint violations, bad statements and other errors are
+    /// ignored.
     ///
     /// ```
     /// use breaker_client::{CallReport, Outcome};

@@ -14,8 +14,8 @@ use crate::error::as_error::AsError;
 use crate::error::{CallTimedOut, Rejected};
 use crate::wire::{CallReport, Outcome};
 
-/// Whether a call failed by this host's own fault: no such name, no route, no address, out of sockets. For an application's
-/// own `classify`; see [`CallReport::own_fault`].
+/// Returns whether this host caused an error: a name does not resolve, or the host has no route, no address or no free
+/// sockets. Use it in an application's own `classify`, with [`CallReport::own_fault`].
 ///
 /// ```
 /// use breaker_client::{is_own_fault, wire::CallReport};
@@ -40,18 +40,20 @@ pub fn is_own_fault(error: &(dyn Error + 'static)) -> bool {
 }
 
 impl CallReport {
-    /// Classifies an error by its chain of sources. For an application's own `classify`.
+    /// Classifies an error by its chain of sources. Use it in an application's own `classify`.
     ///
-    /// Another breaker's rejection means that the call was not made, and so does an error of the caller's own request
-    /// body. A request that hyper or reqwest refuses to send is ignored, as is a query of tokio-postgres or sqlx that
-    /// finds no row or uses a wrong type. A request that meets a graceful HTTP/2 `GOAWAY` is abandoned, but is retried
-    /// and runs the fallback. A timeout is a timeout, and with the feature
-    /// `reqwest`, an error for an HTTP status counts as that status. With the feature `tower`, so does a
-    /// gRPC status that tonic has received. Any other error is a failure of this `kind`, marked
-    /// as this host's fault if [`is_own_fault`] says so.
+    /// - Another breaker's rejection means that the call was not made, and so does an error of the caller's own request
+    ///   body.
+    /// - A request that hyper or reqwest refuses to send is ignored, as is a query of tokio-postgres or sqlx that finds
+    ///   no row or uses a wrong type.
+    /// - A request that meets a graceful HTTP/2 `GOAWAY` counts as abandoned, but retries and fallbacks still apply.
+    /// - A timeout error counts as a timeout.
+    /// - With the feature `reqwest`, an error for an HTTP status counts as that status. With the feature `tower`,
+    ///   so does a gRPC status that tonic has received.
+    /// - Any other error is a failure of this `kind`, marked as this host's fault if [`is_own_fault`] says so.
     ///
-    /// For a refused connection, the class `ECONNREFUSED` follows the kind `connect`, so that a dead service trips at the
-    /// thresholds. Policies and views see only the kind.
+    /// For a refused connection, the class `ECONNREFUSED` is appended to the kind `connect`, so that a dead service
+    /// trips as soon as it reaches the policy's thresholds. Policies and views see only the kind.
     #[must_use]
     pub fn of_error(error: &(dyn Error + 'static), kind: &str) -> Self {
         if has_cause(error, &|cause| cause.is::<Rejected>() || begins_with(cause, &UPLOAD_FAILED)) {
@@ -261,7 +263,7 @@ mod tests {
     }
 
     #[test]
-    fn what_the_system_says_is_found_however_it_is_wrapped() {
+    fn own_fault_is_detected_in_wrapped_system_errors() {
         for (errno, is_ours) in [
             (Errno::NETUNREACH, true),
             (Errno::MFILE, true),
@@ -341,7 +343,7 @@ mod tests {
 
     #[cfg(feature = "tower")]
     #[test]
-    fn a_rejection_is_never_a_refusal() {
+    fn rejection_is_not_classified_as_a_refused_connection() {
         #[derive(Debug, thiserror::Error)]
         #[error(transparent)]
         struct Transparent(Rejected);
@@ -356,7 +358,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_test_double_shows_a_refusal_by_its_kind() {
+    async fn fake_agent_records_a_refused_connection_as_connect() {
         let agent = crate::testing::FakeAgent::new();
         let client = agent.client();
         client.run("pay", async { Err::<(), _>(system(Errno::CONNREFUSED)) }).await.unwrap().unwrap_err();

@@ -1,8 +1,8 @@
 //! The breaker as a `tower` layer: [`ClientLayer`] for the clients of hyper and tonic, and [`BreakerLayer`] for any
 //! other service. [`RequestScopeLayer`] marks the requests of a server.
 //!
-//! A key function names a request's service. A call that the page admits costs little more than looking up that name. A
-//! request waits only when the agent has to be asked.
+//! A key function returns the name of a request's service. A call that is allowed from the agent's shared memory costs
+//! little more than looking up that name. A request waits only when the agent has to be asked.
 //!
 //! The HTTP layer wraps response bodies, because the call ends with the body ([`WholeAnswer`]). Other layers return
 //! responses unchanged.
@@ -78,9 +78,9 @@ pub struct BreakerLayer<R, T, E, O = AnyAnswer> {
     over: PhantomData<fn() -> O>,
 }
 
-/// A request extension that marks a gRPC call as a stream, which the layer cannot see by itself. If such a call is a
+/// A request extension that marks a gRPC call as a stream, which the layer cannot detect by itself. If such a call is a
 /// probe and gets no response within a second, its permit is returned, so that another call can probe. A pause in its
-/// request is a wait for the service, not a slow upload.
+/// request body counts as waiting for the service, not as a slow upload.
 #[derive(Clone, Copy, Debug)]
 pub struct ExpectStream;
 
@@ -117,27 +117,27 @@ impl Protocol {
     }
 }
 
-/// Defines when an answered call ends.
+/// Defines when a call that has a response ends, and is reported: see [`AnyAnswer`] and [`WholeAnswer`].
 pub trait Over<T> {
     /// The response type that the caller gets.
     type Answer;
 
-    /// Passes the response on, and reports `call` now or later.
+    /// Returns the response for the caller, and reports `call`, either now or when the response ends.
     fn hand_on(answer: T, call: EndingCall) -> Self::Answer;
 }
 
-/// An answered call and its outcome so far.
+/// A call that has received its response and is not yet reported, with its outcome so far.
 #[derive(Debug)]
 pub struct EndingCall {
     held: HeldPermit,
     report: CallReport,
 }
 
-/// A call is over when it is answered.
+/// Ends a call as soon as its response arrives.
 #[derive(Debug)]
 pub enum AnyAnswer {}
 
-/// A call is over when its response body is read, breaks off or is dropped.
+/// Ends a call when its response body has been read, fails or is dropped.
 #[derive(Debug)]
 pub enum WholeAnswer {}
 

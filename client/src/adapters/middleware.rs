@@ -43,14 +43,14 @@ use crate::deadline;
 use crate::error::CallError;
 use crate::wire::{CallReport, Outcome};
 
-/// Guards every request, keyed by its host or by a custom key. A refused request returns [`Error::Middleware`]; use
+/// Guards every request, keyed by its host or by a custom key. A rejected request returns [`Error::Middleware`]; use
 /// `downcast_ref` to get the [`crate::GuardError`].
 ///
 /// reqwest's own errors cannot be created from outside, so `is_connect()` does not apply to a rejection, and
 /// reqwest-retry does not retry it. reqwest follows redirects below the middleware, so they count for the first host.
 ///
-/// A reset or close before the response does not count if the connection had been idle for a second since an earlier
-/// response. The caller still gets the error.
+/// If the connection is reset or closed before the response, that does not count as a failure if the connection had
+/// been idle for a second since an earlier response. The caller still gets the error.
 #[derive(Clone)]
 pub struct BreakerMiddleware {
     client: Client,

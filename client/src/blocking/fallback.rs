@@ -97,7 +97,7 @@ impl<T: Clone> WithFallback<T> {
         answer.now_or_never().expect("invariant: it awaits only the futures that it is given")
     }
 
-    /// How often a kind of fallback was tried.
+    /// Returns how often a kind of fallback was tried, and how often it succeeded.
     #[must_use]
     pub fn count(&self, kind: FallbackKind) -> FallbackCount {
         self.fallbacks.count(kind)

@@ -7,7 +7,7 @@ use crate::instances::{Offer, Order};
 use crate::options::AcquireOptions;
 use crate::wire::{CallReport, Outcome};
 
-/// The calls to a service that may be repeated. See [`Service::repeatable`].
+/// A handle for calls that may safely run twice. See [`Service::repeatable`].
 #[derive(Clone, Copy, Debug)]
 pub struct Repeatable<'s>(&'s Service);
 

@@ -25,10 +25,10 @@ use crate::pool::Worker;
 use crate::request;
 use crate::wire::{Pick, Purpose, Retry, State, Word};
 
-/// Waits for a permit. It asks when it is first polled.
+/// A future that resolves to a permit. It requests the permit when it is first polled.
 ///
 /// # Errors
-/// [`Rejected`] if the call is refused. If no agent answers, the call goes ahead by default, and the permit is
+/// [`Rejected`] if the call is rejected. If no agent answers, the call goes ahead by default, and the permit is
 /// [`crate::Standing::Unguarded`].
 #[must_use = "it does nothing unless awaited"]
 pub struct Acquire<'s> {

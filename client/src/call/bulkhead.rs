@@ -1,7 +1,7 @@
 //! Limits the concurrent calls of this process, so that one slow service cannot use up the application's threads,
 //! connections and memory.
 //!
-//! The host-wide limit is `max_concurrent` in the agent's configuration. Under either limit, an excess call is refused
+//! The host-wide limit is `max_concurrent` in the agent's configuration. Under either limit, an excess call is rejected
 //! and does not count against the service.
 
 use std::future::Future;
@@ -27,12 +27,12 @@ pub struct Bulkhead {
     wait: Duration,
 }
 
-/// A call that both the bulkhead and the breaker admitted.
+/// A call that both the bulkhead and the breaker have allowed.
 #[derive(Debug)]
 pub struct BulkheadPermit<'s> {
     /// The permit for reporting the outcome.
     pub permit: Permit<'s>,
-    /// The bulkhead's slot, under its released name. Keep it until the call has ended.
+    /// The call's slot in the bulkhead (`place` is the released name). Keep it until the call has ended.
     pub place: BulkheadSlot,
 }
 
@@ -59,7 +59,7 @@ impl Bulkhead {
     /// Acquires a slot and then a permit, so that a waiting call holds none of the breaker's probes.
     ///
     /// # Errors
-    /// [`Rejected`] if no slot became free in time, or the breaker refuses.
+    /// [`Rejected`] if no slot became free in time, or the breaker rejects the call.
     pub async fn acquire(&self) -> Result<BulkheadPermit<'_>, Rejected> {
         self.admit(self.service.acquire()).await
     }
@@ -77,10 +77,10 @@ impl Bulkhead {
         Ok(BulkheadPermit { permit: acquire.await?, place: BulkheadSlot(slot) })
     }
 
-    /// As [`Service::call`].
+    /// Like [`Service::call`], but holds a slot of the bulkhead during the call.
     ///
     /// # Errors
-    /// [`CallError`] says whether the call was refused, took too long, or failed.
+    /// [`CallError`] says whether the call was rejected, took too long, or failed.
     pub async fn call<T, E>(
         &self,
         future: impl Future<Output = Result<T, E>>,

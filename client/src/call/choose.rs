@@ -23,8 +23,8 @@ use crate::options::AcquireOptions;
 use crate::wire::CallReport;
 
 impl Service {
-    /// Like [`Self::call`], but passes `make` one of `instances`, such as addresses or URLs. It prefers those that are
-    /// healthy in the whole cluster's experience, and those with fewer of this client's calls in flight.
+    /// Like [`Self::call`], but passes `make` one of `instances`, such as addresses or URLs. It prefers instances that
+    /// are healthy according to the calls of the whole cluster, and those with fewer of this client's calls in flight.
     ///
     /// `make` runs at most once. After a failure, the task's next choice prefers another instance. The list may change
     /// with each call.
@@ -41,7 +41,8 @@ impl Service {
         self.attempt_among(&Offer::of_task(instances, Order::Any), make, classify).await.result
     }
 
-    /// Like [`Self::choose`], for a primary with backups. It passes over an entry only if that rejects or clearly fails.
+    /// Like [`Self::choose`], for a primary with backups. It takes the first entry, and skips one only if its calls are
+    /// rejected or it is clearly failing.
     ///
     /// # Errors
     /// As for [`Self::choose`].
@@ -54,7 +55,7 @@ impl Service {
         self.attempt_among(&Offer::of_task(instances, Order::Preference), make, classify).await.result
     }
 
-    /// Like [`Self::choose`], with the retries of [`Self::call_with_retry`]. Each prefers another instance.
+    /// Like [`Self::choose`], with the retries of [`Self::call_with_retry`]. Each retry prefers another instance.
     ///
     /// # Errors
     /// [`CallError`] of the last attempt.

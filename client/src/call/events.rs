@@ -18,9 +18,10 @@ use crate::listener::{BreakerEvent, Listener, SeenState, StateChange};
 use crate::wire::{State, Word};
 
 impl Client {
-    /// Sets the listener of this client and its clones, in place of an earlier one. It receives each rejection, and the
-    /// changes of state of the services that the client has used, also those that other processes cause. States are
-    /// read ten times a second, so a briefer one may be skipped. A panic in the listener affects no call.
+    /// Sets the listener of this client and its clones, and replaces any earlier one. It receives each rejection, and
+    /// the state changes of the services that the client has used, including changes that other processes cause. States
+    /// are read ten times a second, so a state that lasts less long may be missed. A panic in the listener affects no
+    /// call.
     ///
     /// # Errors
     /// If the thread that delivers the changes cannot be started.

@@ -1,4 +1,4 @@
-//! Fallbacks for calls that are refused or fail.
+//! Fallbacks for calls that are rejected or fail.
 //!
 //! There are five kinds: a cached response, a default value, a degraded function, an alternative service, and turning
 //! the feature off. They are tried in the order they were added. Each answer names its source, so that the caller can
@@ -106,7 +106,8 @@ impl Service {
         WithFallback { service: self.clone(), instead: Vec::new(), counts: Arc::default() }
     }
 
-    /// Like [`WithFallback::or_policy`], but asks for the fallback at once, and fails if it cannot be followed.
+    /// Like [`WithFallback::or_policy`], but fetches the configured fallback from the agent at once, and fails if it
+    /// cannot be used.
     ///
     /// # Errors
     /// [`AskError`] if the agent does not answer, or the configured default is not a `T`.
@@ -121,11 +122,11 @@ impl Service {
 }
 
 impl<T: Clone> WithFallback<T> {
-    /// Falls back as the service's policy says. It follows reloads, and keeps the last rule while no agent answers.
-    /// `bytes` returns an answer's size in memory, for the cache. A `default_value` that is not a `T` is logged and
-    /// skipped. For `degraded_function`, add [`Self::or_degraded`].
+    /// Uses the fallback that the service's policy configures. It follows reloads of the configuration, and keeps the
+    /// last rule while no agent answers. `bytes` returns an answer's size in memory, for the cache. A `default_value`
+    /// that is not a `T` is logged and skipped. For `degraded_function`, add [`Self::or_degraded`].
     ///
-    /// One call a second asks the agent for the rule, and waits for at most 25 ms.
+    /// Once a second, one call fetches the rule from the agent, and waits at most 25 ms for it.
     #[must_use]
     pub fn or_policy(mut self, bytes: fn(&T) -> usize) -> Self
     where
@@ -135,8 +136,8 @@ impl<T: Clone> WithFallback<T> {
         self
     }
 
-    /// Falls back to the last good answer to the same question, if it is no older than `max_age`. The cache holds at
-    /// most `entries` answers and `bytes` bytes, as counted by `measure`.
+    /// Falls back to the last successful answer with the same cache key, if it is no older than `max_age`. The cache
+    /// holds at most `entries` answers and `bytes` bytes, as counted by `measure`.
     #[must_use]
     pub fn or_cached(self, max_age: Duration, entries: u64, (bytes, measure): (u64, fn(&T) -> usize)) -> Self {
         let limits = Limits { age: max_age, entries: entries.max(1), bytes };
@@ -179,10 +180,12 @@ impl<T: Clone> WithFallback<T> {
         self.then(Strategy::Off)
     }
 
-    /// Calls the service, and tries the fallbacks if the call is refused, times out or fails according to `classify`.
-    /// `make` builds the call for the service it is given. `question` is the cache key, and must hold all that the
-    /// answer depends on. An ignored answer, such as "forbidden" or "not found", evicts its entry.
-    /// All calls of this value and its clones share the keys, so begin each key with the name of its operation.
+    /// Calls the service, and tries the fallbacks if the call is rejected, times out or fails according to `classify`.
+    /// `make` builds the call for the service it is given.
+    ///
+    /// `question` is the cache key, and must include everything that the answer depends on. An ignored answer, such as
+    /// "forbidden" or "not found", evicts its entry. All calls of this value and its clones share the keys, so begin
+    /// each key with the name of its operation.
     ///
     /// # Errors
     /// The primary service's [`CallError`], if no fallback has an answer. An `Ok` response classified as a failure is
@@ -201,7 +204,7 @@ impl<T: Clone> WithFallback<T> {
         self.answer(question, primary, &inner, alternative).await
     }
 
-    /// How often a kind of fallback was tried.
+    /// Returns how often a kind of fallback was tried, and how often it succeeded.
     #[must_use]
     pub fn count(&self, kind: FallbackKind) -> FallbackCount {
         self.counts.count(kind)

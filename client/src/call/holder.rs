@@ -5,7 +5,7 @@
 //!
 //! A permit from the page is not registered, because that would cost more than the call. The inner guard reports as
 //! usual and leaves a note on the thread, and the holder then skips its own report. The permit of a recovering service
-//! is registered, because a second one would be refused. The inner guard runs on it, and the holder reports.
+//! is registered, because a second one would be rejected. The inner guard runs on it, and the holder reports.
 
 use std::cell::{Cell, RefCell};
 use std::collections::HashMap;
@@ -176,7 +176,7 @@ pub(crate) fn borrow(inner: &ServiceEntry) -> Option<Borrow> {
     Holder::all().iter().filter_map(|holder| offers.get(holder)).flatten().find(is_taken).cloned().map(Borrow)
 }
 
-/// A permit covers its service and the parents, and an instance that refuses no more than the service does.
+/// A permit covers its service and the parents, and an instance that rejects no more calls than the service does.
 fn covers(outer: &ServiceEntry, inner: &ServiceEntry) -> bool {
     let decision = |entry: &ServiceEntry| entry.last_word()?.decision().map(|it| (it.state, it.share_ppm));
     let is_alike = || decision(inner).is_some_and(|inner| Some(inner) == decision(outer));

@@ -134,16 +134,17 @@ struct AgentGrant {
     slot: SlotSource,
 }
 
-/// How a call was let through.
+/// Why a call was allowed. See [`Permit::standing`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Standing {
-    /// By the breaker.
+    /// The breaker allowed the call.
     Allowed,
-    /// The breaker would have refused, but its policy is enforced for part of the traffic only.
+    /// The breaker would have rejected the call, but its policy is not fully enforced, as in shadow mode.
     WouldRefuse,
     /// The agent is at one of its limits and does not track this call.
     Untracked,
-    /// The agent did not answer, for this reason. The outcome is reported if it answers again within a few seconds.
+    /// The agent did not answer, for this reason. The call's outcome is still reported if the agent answers again
+    /// within a few seconds.
     Unguarded(AskError),
 }
 
@@ -408,7 +409,7 @@ impl<'s> Permit<'s> {
         }
     }
 
-    /// How the call was let through.
+    /// Returns why the call was allowed: by the breaker, or for example because no agent answered.
     #[must_use]
     pub fn standing(&self) -> &Standing {
         match self.parts() {
@@ -427,7 +428,7 @@ impl<'s> Permit<'s> {
         }
     }
 
-    /// Returns how long after the grant the agent accepts a report; `None` if there is no limit.
+    /// Returns how long after issuing the permit the agent accepts its report; `None` if there is no limit.
     #[must_use]
     pub fn lease(&self) -> Option<Duration> {
         self.parts().1.err().and_then(|asked| asked.lease)
@@ -508,8 +509,11 @@ impl<'s> Permit<'s> {
         self.report(CallReport::of(Outcome::Cancelled));
     }
 
-    /// Reports any outcome. A missing duration is measured from the grant, if needed. A cancelled call returns the
-    /// permit. So does a call that a guard inside this permit has just reported.
+    /// Reports any outcome. If the report has no duration and the policy needs one, it is measured from when the permit
+    /// was issued.
+    ///
+    /// A cancelled call returns the permit without counting. The same happens if a guard that ran while this permit was
+    /// held has just reported the call, so that the call counts only once.
     pub fn report(self, call: CallReport) {
         let is_registered = self.parts().1.is_err_and(|asked| asked.registration.is_some());
         // A guard that runs on a registered permit leaves the report to its holder.

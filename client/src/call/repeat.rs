@@ -16,16 +16,17 @@ use crate::instances::{Offer, Order};
 use crate::options::AcquireOptions;
 use crate::wire::CallReport;
 
-/// The calls to a service that may be repeated. See [`Service::repeatable`].
+/// A handle for calls that may safely run twice. See [`Service::repeatable`].
 #[derive(Clone, Copy, Debug)]
 pub struct Repeatable<'s>(&'s Service);
 
 impl Service {
     /// States that a call may run twice, even at the same time: a read, or a write with an idempotency key.
     ///
-    /// It gets at most one more attempt, as soon as the first has failed or is later than the service's recent answers.
-    /// That attempt spends from the retry budget, needs a closed breaker, and never waits for a worker or a permit. If
-    /// it succeeds, the first attempt is dropped. Otherwise the caller gets the first one's result.
+    /// The call gets at most one more attempt, which starts as soon as the first has failed or has run for longer than
+    /// the service's recent calls. That attempt spends from the retry budget, needs a closed breaker, and never waits
+    /// for a worker or a permit. If it succeeds, the first attempt is dropped. Otherwise the caller gets the first
+    /// one's result.
     ///
     /// Both attempts run in the caller's task, within its deadline. The policy's timeout applies to each.
     #[must_use]

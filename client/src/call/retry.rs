@@ -49,9 +49,9 @@ impl RetryPolicy {
 }
 
 impl Service {
-    /// Like [`Service::call`], but retries failed, throttled and timed-out calls while the budget and the permits allow
-    /// it. `make` builds each attempt. A refused call is never retried, and none before its
-    /// [`CallReport::retry_after`].
+    /// Like [`Service::call`], but retries failed, throttled and timed-out calls while the retry budget and the permits
+    /// allow it. `make` builds each attempt. A rejected call is never retried. If an attempt's report has a
+    /// [`CallReport::retry_after`], the retry waits at least that long.
     ///
     /// Retry only calls that may be repeated: reads, or writes with an idempotency key.
     ///

@@ -33,7 +33,7 @@ use crate::wire::CallReport;
 #[cfg(any(feature = "reqwest", feature = "tower"))]
 use crate::wire::Pick;
 
-/// The calls to one service. Cheap to clone; keep one per service.
+/// A handle for the calls to one service. It is cheap to clone; keep one per service.
 #[derive(Clone, Debug)]
 pub struct Service {
     client: Client,
@@ -52,8 +52,9 @@ impl Service {
     }
 
     /// States the size of the service's own pool, such as ten database connections, for this client and all its clones.
-    /// All names with the same first segment share that pool, and a slow one cannot take its last connections. Its
-    /// further calls wait, and are rejected with the code `pool_full` only while another name answers.
+    /// All names with the same first segment, such as `db/read` and `db/report`, share that pool. A slow name cannot
+    /// take the pool's last connections: its further calls wait. They are rejected with the code `pool_full` only while
+    /// calls to another of these names are being answered.
     ///
     /// The size is clamped to 1 to 1,000,000. Each call then takes a lock. [`Client::with_workers`] still applies.
     #[must_use]
@@ -70,14 +71,15 @@ impl Service {
 
     /// Acquires a permit. By default, if no agent answers, the permit is [`crate::Standing::Unguarded`].
     ///
-    /// The permit covers the guards that its task runs before it reports. The call then takes one probe, and counts
-    /// once if the report follows the inner guard without an `await`. Prefer `call`, which has none of these limits:
+    /// If the task runs a guard for the same call before it reports, the guard shares this permit. The call then takes
+    /// only one probe. It also counts only once, provided that the report follows the inner guard without an `await`.
+    /// Prefer [`Self::call`], which has none of these limits:
     ///
     /// - A second `acquire` is a separate call.
-    /// - A guard in a task that `EnclosingGuards` wraps shares the probe, but counts beside the permit.
-    /// - A failure that only the permit reports counts beside the guard's success.
+    /// - A guard in a task that `EnclosingGuards` wraps shares the probe, but is counted in addition to the permit.
+    /// - A failure that only the permit reports is counted in addition to the guard's success.
     /// - The permit and the guard each take a worker, and a slot of `max_concurrent`.
-    /// - A permit for an endpoint around a guard of its parent counts twice for the parent.
+    /// - If the permit is for an endpoint and the guard is for its parent, the call counts twice for the parent.
     #[inline(always)]
     pub fn acquire(&self) -> Acquire<'_> {
         self.acquire_with(AcquireOptions::default())
@@ -96,7 +98,7 @@ impl Service {
     /// A guard inside `future` for the same service, a parent or an endpoint shares this call's permit.
     ///
     /// # Errors
-    /// [`CallError`] says whether the call was refused, took too long, or failed.
+    /// [`CallError`] says whether the call was rejected, took too long, or failed.
     pub async fn call<T, E>(
         &self,
         future: impl Future<Output = Result<T, E>>,
@@ -122,7 +124,7 @@ impl Service {
     /// Like [`Self::call`], with options. A timeout in them overrides the policy's.
     ///
     /// # Errors
-    /// [`CallError`] says whether the call was refused, took too long, or failed.
+    /// [`CallError`] says whether the call was rejected, took too long, or failed.
     pub async fn call_with<T, E>(
         &self,
         options: AcquireOptions,
@@ -200,7 +202,7 @@ impl Client {
     /// Acquires a permit for `service`. By default, if no agent answers, the permit is [`crate::Standing::Unguarded`].
     ///
     /// # Errors
-    /// [`Rejected`] if the agent refuses the call.
+    /// [`Rejected`] if the agent rejects the call.
     pub async fn acquire(&self, service: &str) -> Result<Permit<'_>, Rejected> {
         self.acquire_with(service, AcquireOptions::default()).await
     }
@@ -208,7 +210,7 @@ impl Client {
     /// Like [`Self::acquire`], with options for this call.
     ///
     /// # Errors
-    /// [`Rejected`] if the agent refuses the call.
+    /// [`Rejected`] if the agent rejects the call.
     pub async fn acquire_with(&self, service: &str, options: AcquireOptions) -> Result<Permit<'_>, Rejected> {
         match self.entry(service) {
             Some(entry) => Acquire::new(self, entry, options).await,
@@ -219,7 +221,7 @@ impl Client {
     /// Runs a guarded call to `service`. See [`Service::call`].
     ///
     /// # Errors
-    /// [`CallError`] says whether the call was refused, took too long, or failed.
+    /// [`CallError`] says whether the call was rejected, took too long, or failed.
     pub async fn call<T, E>(
         &self,
         service: &str,

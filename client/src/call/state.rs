@@ -13,7 +13,7 @@ impl Service {
     /// Returns the state that decides this service's calls, which may be a parent's. It takes no permit and counts no
     /// call. Usually it only reads shared memory; the first time, it waits for the agent as a first call does.
     ///
-    /// While no agent answers, it is the state of the local breaker, or `None` without one.
+    /// While no agent answers, it is the state of the in-process breaker, or `None` without one.
     pub async fn state(&self) -> Option<State> {
         self.client().read_state(self.entry()).await.unwrap_or_else(|AgentLost(local)| local)
     }

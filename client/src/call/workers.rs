@@ -18,13 +18,14 @@ impl Client {
     /// slow service then cannot take the last of these workers: its calls wait briefly, and are rejected with the code
     /// `pool_full`. Without a size, the agent assumes one during a hang.
     ///
-    /// The calls of one [request scope](crate::request) hold one worker. A service's connections belong in
-    /// [`Service::with_pool`](crate::Service::with_pool).
+    /// The calls of one [request scope](crate::request) hold one worker. To state the size of a service's connection
+    /// pool, use [`Service::with_pool`](crate::Service::with_pool) instead.
     ///
     /// The number is clamped to 1 to 1,000,000. The default is `BREAKERD_WORKERS` on a Unix socket, or else 10,000.
     ///
-    /// A wait for a worker ends within the task's deadline. Below 10,000 workers, each call takes a lock and allocates.
-    /// A larger pool does that only once it is half full, which it notices within 5 to 100 ms.
+    /// A wait for a worker ends within the task's deadline. With fewer than 10,000 workers, each call takes a lock and
+    /// allocates memory. With more, calls do so only once half of the workers are in use, which the client notices
+    /// within 5 to 100 ms.
     #[must_use]
     pub fn with_workers(self, workers: u32) -> Self {
         self.pool().ledger().resize(Size::explicit(workers));

@@ -166,7 +166,7 @@ pub(crate) enum ReplyTo {
     Gathered { calls: u64 },
     /// The service whose slot was requested.
     Locating(Arc<ServiceEntry>),
-    /// The cache of refusal reasons, under this decision.
+    /// The cache of rejection reasons, which stores the reply under this decision.
     ReasonCache(Word),
 }
 

@@ -236,7 +236,7 @@ impl Session {
         }
     }
 
-    /// Requests the reasons of services that have started refusing calls.
+    /// Requests the reasons of services that have started rejecting calls.
     fn ask_why(&mut self) {
         for (service, word) in self.gather.rejecting() {
             self.send(QueuedRequest {

@@ -1,12 +1,12 @@
-//! Where the agent's socket may be, so that agent and client look in the same places in the same order.
+//! The possible locations of the agent's socket. The agent and the client search them in the same order.
 //!
-//! `$BREAKERD_SOCKET` alone, if it is set; else `/run/breakerd/agent.sock`, then `breakerd/agent.sock` under
-//! `$XDG_RUNTIME_DIR`, then `breakerd-UID/agent.sock` in the directory for temporary files. The agent takes the first
-//! it can write, the client the first that answers. The list is a pure function of [`Environment`]; only
-//! [`Environment::of_process`] reads the real one.
+//! If `$BREAKERD_SOCKET` is set, it is the only location. Otherwise they are `/run/breakerd/agent.sock`, then
+//! `breakerd/agent.sock` under `$XDG_RUNTIME_DIR`, then `breakerd-UID/agent.sock` in the directory for temporary files.
+//! The agent takes the first that it can write, and the client the first that answers. The list is a pure function of
+//! [`Environment`]; only [`Environment::of_process`] reads the real environment.
 //!
 //! **Invariant:** a location that any user can write is marked [`SocketLocation::Shared`]. The client checks which user
-//! runs an agent there, since another user's agent could refuse every call.
+//! runs an agent there, since another user's agent could reject every call.
 
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
@@ -28,12 +28,12 @@ pub struct Environment {
     pub uid: u32,
 }
 
-/// A possible location of the socket. Also exported as [`Place`].
+/// A possible location of the socket. It is also exported under its earlier name, [`Place`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum SocketLocation {
-    /// Named by the user, or in a directory that only its owner can write.
+    /// A location that the user has named, or one in a directory that only its owner can write.
     Own(PathBuf),
-    /// In the temporary directory, where any user could create it first.
+    /// A location in the temporary directory, where any user could create it first.
     Shared(PathBuf),
 }
 
@@ -41,7 +41,7 @@ pub enum SocketLocation {
 pub use SocketLocation as Place;
 
 impl Environment {
-    /// The environment of this process.
+    /// Reads the environment of this process.
     #[must_use]
     pub fn of_process() -> Self {
         Self {
@@ -53,8 +53,8 @@ impl Environment {
         }
     }
 
-    /// The places in order. An empty variable counts as unset, and so does a relative `$XDG_RUNTIME_DIR`, as its
-    /// specification asks.
+    /// Returns the locations in the order in which they are searched. An empty variable counts as unset, and so does a
+    /// relative `$XDG_RUNTIME_DIR`, as its specification requires.
     #[must_use]
     pub fn candidates(&self) -> Vec<SocketLocation> {
         if let Some(socket) = self.socket.as_ref().filter(|s| !s.is_empty()) {
@@ -92,10 +92,10 @@ pub fn is_ours(directory: &Path) -> bool {
     found.is_ok_and(|found| found.st_uid == rustix::process::geteuid().as_raw())
 }
 
-/// The variable that names the socket.
+/// The environment variable that holds the socket's path.
 pub const SOCKET_VARIABLE: &str = "BREAKERD_SOCKET";
 
-/// Where an agent started by the system listens.
+/// The socket of an agent that runs as a system service.
 pub const SYSTEM_SOCKET: &str = "/run/breakerd/agent.sock";
 
 const SOCKET_NAME: &str = "agent.sock";
@@ -109,7 +109,7 @@ mod tests {
     }
 
     #[test]
-    fn the_places_come_in_order() {
+    fn default_locations_are_listed_in_order() {
         let environment = Environment { runtime_dir: Some("/run/user/1000".into()), ..bare() };
         let expected = [
             SocketLocation::Own("/run/breakerd/agent.sock".into()),
@@ -120,7 +120,7 @@ mod tests {
     }
 
     #[test]
-    fn the_variable_leaves_no_other_place() {
+    fn socket_variable_excludes_other_locations() {
         let environment = Environment { socket: Some("rel.sock".into()), runtime_dir: Some("/x".into()), ..bare() };
         assert_eq!(environment.candidates(), [SocketLocation::Own("rel.sock".into())]);
     }

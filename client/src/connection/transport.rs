@@ -2,8 +2,8 @@
 //!
 //! The closure is the seam for everything that is not a Unix socket: the simulator's in-memory stream, a test's duplex.
 //! Only over a Unix socket of ours can the agent hand over its page: the memory comes along with its hello.
-//! It is called again for every new connection, so an agent that starts later, or at another of the default places, is
-//! found. Nothing here waits without a limit but the closure itself; the caller sets that limit.
+//! It is called again for every new connection, so an agent that starts later, or at another of the default locations,
+//! is found. Nothing here waits without a limit but the closure itself; the caller sets that limit.
 
 use std::future::Future;
 use std::io::{self, IoSliceMut};
@@ -25,7 +25,7 @@ use crate::namespace;
 use crate::pool::Size;
 use crate::wire::{Greeting, HELLO_LEN, VERSIONS, VersionRange};
 
-/// A byte stream to an agent. What is written to it must go out without a flush.
+/// A byte stream to an agent. It must send what is written to it without waiting for a flush.
 pub trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
 
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
@@ -70,7 +70,7 @@ impl std::fmt::Debug for Connector {
 }
 
 impl Connector {
-    /// A connector that calls `open` for every connection.
+    /// Creates a connector that calls `open` for every connection.
     pub fn new<F, Fut, S>(open: F) -> Self
     where
         F: Fn() -> Fut + Send + Sync + 'static,
@@ -91,11 +91,11 @@ impl Connector {
         Self { service: Some(name.into()), ..self }
     }
 
-    /// Sets the namespace, which separates this client's services from those of the same name elsewhere. An empty one is
-    /// none. On a Unix socket the default is `BREAKERD_NAMESPACE`.
+    /// Sets the namespace, which separates this client's services from those of the same name elsewhere. An empty
+    /// string means no namespace. On a Unix socket the default is `BREAKERD_NAMESPACE`.
     ///
-    /// A namespace has 1 to 63 of `A-Z a-z 0-9 . _ -`. With any other, or with an agent that is too old for namespaces,
-    /// the client logs the reason and behaves as without an agent.
+    /// A namespace has 1 to 63 characters from `A-Z a-z 0-9 . _ -`. With an invalid one, or with an agent that is too
+    /// old for namespaces, the client logs the reason and behaves as without an agent.
     #[must_use]
     pub fn in_namespace(self, namespace: &str) -> Self {
         Self { namespace: (!namespace.is_empty()).then(|| namespace.into()), ..self }

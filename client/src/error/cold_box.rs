@@ -1,7 +1,7 @@
 //! An optional box for the rare case of a small, hot type.
 //!
 //! Normal drop glue takes the address of the box's field, which forces its owner into memory. [`ColdBox`] passes the
-//! box by value instead, so its owner can stay in registers. That matters for the cost of a refused call.
+//! box by value instead, so its owner can stay in registers. That matters for the cost of a rejected call.
 
 /// A box, or nothing.
 #[derive(Clone, Debug, PartialEq, Eq)]

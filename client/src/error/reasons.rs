@@ -1,22 +1,22 @@
-//! Caches the agent's reasons for refusing services.
+//! Caches the agent's reasons for rejecting a service's calls.
 //!
 //! The page has one decision word per service and no room for reasons, and a rejection built from it takes a few
-//! nanoseconds. So the background task requests the reason once per stay in a state, and stores it here for printing
-//! rejections.
+//! nanoseconds. So the background task requests the reason once each time that a service enters a state, and stores it
+//! here for printing rejections.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use crate::wire::{Rejection, Word};
 
-/// Reasons by stay. The cache is global because a rejection does not know its client. The stays of two agents collide
-/// with a chance of one in millions.
+/// The reasons, by service and generation of its state ([`Word::stay`]). The cache is global because a rejection does
+/// not know its client. The keys of two agents collide with a chance of one in millions.
 static KNOWN: Mutex<VecDeque<(u64, Arc<Rejection>)>> = Mutex::new(VecDeque::new());
 
 /// Stores the reason for a decision.
 pub(crate) fn learn(word: Word, rejection: &Rejection) {
     let mut known = KNOWN.lock().unwrap_or_else(PoisonError::into_inner);
-    known.retain(|(stay, _)| *stay != word.stay());
+    known.retain(|(key, _)| *key != word.stay());
     if known.len() >= KNOWN_MAX {
         known.pop_front();
     }
@@ -26,10 +26,10 @@ pub(crate) fn learn(word: Word, rejection: &Rejection) {
 /// Returns the reason for a decision, if it has arrived.
 pub(crate) fn of(word: Word) -> Option<Arc<Rejection>> {
     let known = KNOWN.lock().unwrap_or_else(PoisonError::into_inner);
-    known.iter().rev().find(|(stay, _)| *stay == word.stay()).map(|(_, rejection)| Arc::clone(rejection))
+    known.iter().rev().find(|(key, _)| *key == word.stay()).map(|(_, rejection)| Arc::clone(rejection))
 }
 
-/// The cache's limit: more services than are ever refused at once, and a few hundred kilobytes.
+/// The cache's limit: more services than ever reject calls at once, and a few hundred kilobytes.
 const KNOWN_MAX: usize = 1_024;
 
 #[cfg(test)]
@@ -40,7 +40,7 @@ mod tests {
 
     #[test]
     fn a_reason_is_known_until_too_many_others_are() {
-        let word = |stay: u64| Word(stay << 27 | 5);
+        let word = |key: u64| Word(key << 27 | 5);
         let why = |text: &str| Rejection {
             service: "payments".into(),
             state: State::Open,
@@ -54,7 +54,7 @@ mod tests {
         learn(word(1), &why("first"));
         learn(word(1), &why("10 failures in a row"));
         assert_eq!(of(Word(1 << 27)).as_deref(), Some(&why("10 failures in a row")));
-        (2..KNOWN_MAX as u64 + 1).for_each(|stay| learn(word(stay), &why("another")));
+        (2..KNOWN_MAX as u64 + 1).for_each(|key| learn(word(key), &why("another")));
         assert!(of(word(1)).is_some());
         learn(word(KNOWN_MAX as u64 + 1), &why("one more"));
         assert_eq!(of(word(1)), None);

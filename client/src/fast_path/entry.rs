@@ -117,7 +117,7 @@ pub(crate) struct ServiceEntry {
 pub(crate) enum PageDecision {
     /// The call may go ahead.
     Go(Pass),
-    /// The call is refused.
+    /// The call is rejected.
     Reject {
         /// The decision.
         word: Word,
@@ -382,7 +382,7 @@ impl ServiceEntry {
         until <= page_nanos() && self.claimed_until.swap(until, Ordering::Relaxed) != until
     }
 
-    /// Counts a call that is refused under this decision because it cannot get a permit, and returns its rejection.
+    /// Counts a call that is rejected under this decision because it cannot get a permit, and returns its rejection.
     pub(crate) fn reject_without_permit(&self, word: Word) -> Rejected {
         let here = self.stripes.here();
         here.add(&here.stripe.rejected, 1);
@@ -609,10 +609,10 @@ impl ServiceEntry {
         Some(self.page.word(slot(ticket))).filter(|word| word.is_of(tenant(ticket)))
     }
 
-    /// Returns whether the page refuses all calls for a reason other than the probe budget.
+    /// Returns whether the page rejects all calls for a reason other than the probe budget.
     pub(crate) fn is_open(&self) -> bool {
-        let refusal = self.last_word().filter(|word| word.lets_none_go()).and_then(|word| word.decision());
-        refusal.is_some_and(|decision| matches!(decision.state, State::Open | State::ForcedOpen))
+        let rejecting = self.last_word().filter(|word| word.lets_none_go()).and_then(|word| word.decision());
+        rejecting.is_some_and(|decision| matches!(decision.state, State::Open | State::ForcedOpen))
     }
 
     /// Returns whether the slot still belongs to this service.
@@ -750,7 +750,7 @@ mod tests {
     }
 
     #[test]
-    fn without_a_place_the_agent_is_asked() {
+    fn without_a_slot_the_agent_is_asked() {
         let entry = ServiceEntry::new("a", MappedPage::empty().unwrap(), WeakClient::default());
         assert!(matches!(entry.decide(MeasuredBy::Library), PageDecision::Ask(Pick::Agent)));
         assert!(!entry.assign_slot(&Located { place: u32::MAX, tenant: 1, timeout_us: None, slow_us: None }));

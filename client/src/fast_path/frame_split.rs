@@ -74,7 +74,7 @@ mod tests {
     }
 
     #[test]
-    fn a_message_stands_for_as_many_calls_as_are_allowed_and_the_next_starts_another() {
+    fn batch_is_split_at_the_limit_on_calls() {
         let of = |repeats: &[u32]| -> Vec<usize> {
             let entries = repeats.iter().map(|&repeat| entry("a".into(), None, repeat)).collect();
             messages(entries).iter().map(Vec::len).collect()

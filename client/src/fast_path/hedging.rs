@@ -55,7 +55,7 @@ mod tests {
     const MS: Duration = Duration::from_millis(1);
 
     #[test]
-    fn who_leaves_at_once_has_not_called() {
+    fn call_dropped_at_once_is_not_abandoned() {
         let (answered, now) = (HedgeDetector::default(), Instant::now());
         assert!(!answered.was_abandoned(now, Duration::ZERO));
         assert!(!answered.was_abandoned(now, ABANDONED_MIN - Duration::from_nanos(1)));

@@ -99,7 +99,7 @@ impl MappedPage {
         Some(self.at(PAGE_CLOCK)).filter(|clock| *clock != 0)
     }
 
-    /// Returns whether the agent may refuse a call to some service.
+    /// Returns whether the agent may reject a call to some service.
     pub(crate) fn restricts(&self) -> bool {
         self.at(PAGE_RESTRICTS) != 0
     }
@@ -212,7 +212,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_page_is_not_shown() {
+    fn attach_refuses_memory_that_is_not_a_page() {
         let good = [PAGE_MAGIC, PAGE_VERSION];
         let page = MappedPage::empty().unwrap();
         for (what, memory) in [

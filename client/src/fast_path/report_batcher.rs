@@ -54,7 +54,7 @@ struct WatchedService {
     /// The number of calls in flight last reported to the agent.
     reported_in_flight: u32,
     lasting: PendingCalls,
-    /// The latest stay in a refusing state whose reason was requested.
+    /// The latest rejecting decision whose reason was requested: its [`Word::stay`] and its share.
     asked_why: Option<(u64, u64)>,
 }
 
@@ -107,15 +107,16 @@ impl ReportBatcher {
         self.out = self.out.saturating_sub(1);
     }
 
-    /// Returns up to [`WHY_MAX`] services that have started refusing calls or changed their share, with their decisions.
+    /// Returns up to [`WHY_MAX`] services that have started rejecting calls or changed their share, with their
+    /// decisions.
     pub(crate) fn rejecting(&mut self) -> Vec<(String, Word)> {
-        let refusing = |watched: &mut WatchedService| {
+        let newly_rejecting = |watched: &mut WatchedService| {
             let word = watched.entry.word().filter(|word| word.share_ppm() < 1_000_000)?;
             let decision = (word.stay(), word.share_ppm());
             let is_new = watched.asked_why.replace(decision) != Some(decision);
             is_new.then(|| (watched.entry.path().to_owned(), word))
         };
-        self.watched.iter_mut().filter_map(refusing).take(WHY_MAX).collect()
+        self.watched.iter_mut().filter_map(newly_rejecting).take(WHY_MAX).collect()
     }
 
     /// Checks the agent's heartbeat and returns the reports that are due.
@@ -280,7 +281,7 @@ const IDLE_MAX: Duration = Duration::from_secs(2);
 /// Services in a message: as many as fit in a frame with the longest names.
 const USED_MAX: usize = FRAME_MAX / 256;
 
-/// The most refusal reasons requested at a time, to spare the agent in a mass outage.
+/// The most rejection reasons requested at a time, to spare the agent in a mass outage.
 const WHY_MAX: usize = 64;
 
 /// The most distinct outcomes queued: a few hundred kilobytes, or 100 ms of failures from the busiest client.

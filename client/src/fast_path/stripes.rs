@@ -16,7 +16,7 @@ pub(crate) struct Stripe {
     pub(crate) granted: AtomicU64,
     /// Admitted calls that ended and are not among the successes below.
     pub(crate) ended_otherwise: AtomicU64,
-    /// Calls that the page refused.
+    /// Calls that the page rejected.
     pub(crate) rejected: AtomicU64,
     /// Successes that were not timed.
     pub(crate) untimed: AtomicU64,

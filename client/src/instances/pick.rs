@@ -64,7 +64,7 @@ pub(super) fn happens(probability: f64, rng: &mut impl Rng) -> bool {
 #[derive(Debug, Default)]
 pub(super) struct Shuffle {
     indexes: Vec<usize>,
-    /// The place that each draw has taken its index from.
+    /// The position that each draw has taken its index from.
     swaps: Vec<usize>,
     len: usize,
 }
@@ -80,10 +80,10 @@ impl Shuffle {
     }
 
     fn draw(&mut self, rng: &mut impl Rng) -> Option<usize> {
-        let place = Some(self.swaps.len()).filter(|place| *place < self.len)?;
-        let other = rng.random_range(place..self.len);
-        self.indexes.swap(place, other);
+        let position = Some(self.swaps.len()).filter(|position| *position < self.len)?;
+        let other = rng.random_range(position..self.len);
+        self.indexes.swap(position, other);
         self.swaps.push(other);
-        Some(self.indexes[place])
+        Some(self.indexes[position])
     }
 }

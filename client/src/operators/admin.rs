@@ -16,26 +16,26 @@ use crate::wire::{
     Response, ServiceBaseline, ServiceLatency, StatusPage, Verdict, WithPeers,
 };
 
-/// An operator's action on one service of this host.
+/// An operator's action on one service, such as an override.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Operation {
-    /// Path of the service.
+    /// The name of the service.
     pub service: String,
-    /// What to do.
+    /// The action to apply.
     pub action: Action,
     /// How long the action applies; `None` means until the next action.
     pub lasting: Option<Duration>,
-    /// The reason, for the record.
+    /// The operator's reason, which is recorded with the action.
     pub reason: Option<String>,
 }
 
-/// Where an operator's action holds.
+/// The hosts that an operator's action or a query applies to.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Reach {
-    /// On this host.
+    /// This host only.
     #[default]
     Host,
-    /// On every host of the cluster, also on those that start later.
+    /// Every host of the cluster. An action also applies to hosts that start later.
     Cluster,
 }
 
@@ -116,7 +116,7 @@ impl Client {
         }
     }
 
-    /// Reports how the call with a detached permit went.
+    /// Reports the outcome of a call that has a permit from [`Client::acquire_detached`].
     ///
     /// # Errors
     /// [`AskError`] if there is no answer.
@@ -124,7 +124,7 @@ impl Client {
         self.receipt(Request::Report { permit, call }).await
     }
 
-    /// Reports one call made without asking, and waits for the receipt.
+    /// Reports one call that was made without a permit, and waits for the receipt.
     ///
     /// # Errors
     /// [`AskError`] if there is no answer.
@@ -181,7 +181,8 @@ impl Client {
         self.queries().baselines(Selection::of(service)).await
     }
 
-    /// Returns the failure digests of all hosts that had problems with a service, including this one, sorted by name.
+    /// Returns the reports (failure digests) of all hosts that had problems with a service, including this one, sorted
+    /// by name.
     ///
     /// # Errors
     /// [`AskError`] if there is no answer; [`AskError::Protocol`] if the agent is too old for this request.
@@ -234,8 +235,8 @@ impl Client {
         Ok(Applied::new(&members, &unconfirmed, &notices))
     }
 
-    /// Like [`Client::apply`] for the whole cluster, whose gateways then forward the action to all other pools. The
-    /// result counts only the hosts of this pool.
+    /// Like [`Client::apply`] for the whole cluster, whose gateways then forward the action to all other regions of the
+    /// fleet. The result counts only the hosts of this region.
     ///
     /// # Errors
     /// [`AskError`] if there is no answer, or the cluster has no gateway.

@@ -94,7 +94,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_could_drive_a_terminal_or_mislead_its_reader_is_replaced() {
+    fn control_and_invisible_characters_are_replaced() {
         assert_eq!(visible("a\u{1b}[31mb\u{202e}c\nd\u{9b}e\u{7f}"), "a?[31mb?c?d?e?");
         for hidden in ['\u{ad}', '\u{61c}', '\u{180e}', '\u{200b}', '\u{200d}', '\u{2066}', '\u{feff}', '\u{e0041}'] {
             assert_eq!(visible(&format!("pay{hidden}ments")), "pay?ments", "{hidden:?}");

@@ -1,4 +1,4 @@
-//! One call's place in the pool.
+//! The worker that one call holds in the pool.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -9,7 +9,7 @@ use crate::brief::brief_us;
 /// A page of baselines.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BaselinePage {
-    /// Services of which there is something to say, in order of name.
+    /// The services that have a baseline, an exceeded latency limit or a deploy to report, sorted by name.
     pub services: Vec<ServiceBaseline>,
     /// Where the next page begins; `None` on the last.
     pub next: Option<String>,

@@ -4,17 +4,18 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-/// How a call went.
+/// The report of one call: its outcome and details.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CallReport {
-    /// Its outcome.
+    /// The outcome of the call.
     pub outcome: Outcome,
-    /// How long it took, in microseconds, where known.
+    /// The duration of the call in microseconds, if known.
     pub duration_us: Option<u64>,
-    /// The kind of failure in a word, such as `connect` or `http_503`; meaningless with a success. Details for the agent
-    /// may follow it, each after a [`CLASS_SEPARATOR`]: the class `ECONNREFUSED`, or a wait.
+    /// The kind of failure, such as `connect` or `http_503`; it has no meaning for a success. Details for the agent may
+    /// follow it, each after a [`CLASS_SEPARATOR`]: the class `ECONNREFUSED`, or the wait that
+    /// [`CallReport::retry_after`] adds.
     pub kind: Option<String>,
-    /// Whose fault a failure is.
+    /// Whether the service or this host caused a failure.
     pub origin: Origin,
 }
 
@@ -54,7 +55,9 @@ impl CallReport {
 
     /// Adds how long the service has asked its callers to wait, as with the header `Retry-After`. If such calls trip
     /// the breaker, it probes after that time. Call this after setting the kind.
-    /// The adapters do so themselves, but reqwest's error for a status has no headers.
+    ///
+    /// The layers and the middleware add the wait themselves. It cannot be read from reqwest's error for a status,
+    /// which has no headers.
     #[must_use]
     pub fn retry_after(self, wait: Duration) -> Self {
         let word = self.kind.as_deref().map_or("", |kind| split_retry_after(kind).0);
@@ -122,7 +125,8 @@ impl CallReport {
     }
 }
 
-/// Splits a reported kind from the wait that may end it. The kind is empty if the report has only a wait.
+/// Splits a report's `kind` into the kind itself and the wait that [`CallReport::retry_after`] may have appended. The
+/// kind is empty if the report has only a wait.
 #[must_use]
 pub fn split_retry_after(kind: &str) -> (&str, Option<Duration>) {
     let split = kind.rsplit_once(RETRY_AFTER_PREFIX).and_then(|(word, ms)| Some((word, ms.parse().ok()?)));
@@ -141,12 +145,12 @@ pub(crate) fn micros(duration: Duration) -> u64 {
     u64::try_from(duration.as_micros()).unwrap_or(u64::MAX)
 }
 
-/// Outcomes of equal calls made without a permit.
+/// The report of several calls that were made without a permit, and had the same result.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BatchEntry {
-    /// Path of the service.
+    /// The name of the service.
     pub service: String,
-    /// How each of the calls went.
+    /// The report that applies to each of the calls.
     pub call: CallReport,
     /// The number of calls. A batch may hold at most [`REPEAT_MAX`] that are not successes.
     pub repeat: u32,
@@ -200,23 +204,25 @@ const RETRY_AFTER_PREFIX: &str = "\u{1f}retry_after_ms=";
 /// Ends the kind of a late report. Since version 17.
 const LATE_SUFFIX: &str = "\u{1f}late=1";
 
-/// Ends the reason of an `Order` that is for all pools of a fleet. An agent that has no fleets rejects such a reason.
+/// The suffix of an override's reason that sends the override to all regions of a fleet. An agent that does not support
+/// fleets refuses such a reason.
 pub const FLEET_SUFFIX: &str = "\u{1f}fleet=1";
 
-/// The most class names of a report that the agent reads.
+/// The maximum number of class names that the agent reads from a report.
 pub const CLASSES_MAX: usize = 32;
 
 /// Longest call that can be reported, in microseconds: a day.
 pub(crate) const CALL_US_MAX: u64 = 24 * 60 * 60 * 1_000_000;
 
-/// Most entries in one batch: what fits in a frame with names of the longest kind is less.
+/// The maximum number of entries in one batch. With very long names, fewer fit in a frame.
 pub const BATCH_MAX: usize = 4096;
 
-/// The most calls other than successes in a batch. The agent applies them one by one, at 0.2 us each, while all other
-/// clients wait. That is 3 ms of their 5 ms deadline.
+/// The maximum number of calls other than successes in a batch. The agent applies them one by one, at 0.2 us each,
+/// while all other clients wait. That is 3 ms of their 5 ms deadline.
 pub const REPEAT_MAX: u32 = 16_384;
 
-/// Most successes one batch may stand for: what a process can make of the fastest calls while the batch before is on its way.
+/// The maximum number of successes in one batch. It covers the fastest calls that a process can make while its previous
+/// batch is being delivered.
 pub const SUCCESSES_MAX: u32 = 1 << 20;
 
 #[cfg(test)]
@@ -224,7 +230,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_does_not_fit_is_cut_and_the_rest_stays_as_it_is() {
+    fn fitting_trims_only_invalid_kinds_and_durations() {
         let kind = |word: &str| CallReport::failure(word).fitting().kind;
         assert_eq!(kind("http_503").as_deref(), Some("http_503"));
         assert_eq!(kind("two\nlines").as_deref(), Some("twolines"));
@@ -243,7 +249,7 @@ mod tests {
     }
 
     #[test]
-    fn the_class_of_a_refusal_survives_fitting_beside_the_other_marks() {
+    fn fitting_keeps_the_class_of_a_refused_connection() {
         let refused = CallReport::failure("connect").refused();
         for call in [refused.clone(), refused.clone().late(), refused.retry_after(Duration::from_secs(2))] {
             assert_eq!(call.clone().fitting(), call);

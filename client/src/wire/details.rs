@@ -15,22 +15,23 @@ pub struct DetailsPage {
     pub next: Option<String>,
 }
 
-/// What is known of a service beside its figures.
+/// Information about a service that supplements its status.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ServiceDetails {
-    /// Its path.
+    /// The name of the service.
     pub service: String,
     /// How the agent knows the name.
     pub known: Known,
-    /// Names much like it, nearest first, if it is unknown.
+    /// If the name is unknown, similar names that the agent knows, the closest first.
     pub similar: Vec<String>,
-    /// For which share of its calls a refusal is enforced, in parts per million; 0 is shadow mode.
+    /// The share of calls for which the breaker's decisions are enforced, in parts per million; 0 is shadow mode.
     pub enforced_ppm: u32,
     /// The failures of this host's calls by kind, most frequent first.
     pub failures: Vec<KindCount>,
     /// The first failure of the current outage, if any.
     pub first_failure: Option<FirstFailure>,
-    /// Kinds in the policy that may be misspelt: they are not well known, and have not occurred although others have.
+    /// Kinds of failure in the policy that may be misspelt: they are not well known, and have not occurred although
+    /// other kinds have.
     pub unseen: Vec<String>,
 }
 
@@ -75,14 +76,14 @@ pub struct FirstFailure {
     pub ago_ms: u64,
 }
 
-/// Long-running calls to one service.
+/// A client's long-running calls to one service, which are still in flight without a permit.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Waiting {
-    /// Path of the service.
+    /// The name of the service.
     pub service: String,
-    /// How many.
+    /// The number of calls.
     pub calls: u32,
-    /// For how long each at least, in milliseconds.
+    /// The minimum time for which each of them has been running, in milliseconds.
     pub for_ms: u64,
 }
 
@@ -184,7 +185,7 @@ mod tests {
     use crate::wire::BatchEntry;
 
     #[test]
-    fn an_agent_without_classes_gets_a_refusal_as_a_plain_failure() {
+    fn older_agent_gets_a_refused_connection_without_its_class() {
         let requests = |call: CallReport| {
             let entries = vec![BatchEntry { service: "a".into(), call: call.clone(), repeat: 1 }];
             [Request::Report { permit: 7, call }, Request::ReportBatch { entries }]

@@ -1,5 +1,5 @@
-//! Drills: calls of some hosts that fail or take longer on purpose, and what the breakers made of them. Since version 13 of the
-//! protocol.
+//! Drills, which fail or delay the calls of some hosts on purpose, and how the breakers reacted. Since version 13 of
+//! the protocol.
 
 use serde::{Deserialize, Serialize};
 
@@ -19,12 +19,13 @@ pub struct Faults {
     pub for_ms: u64,
 }
 
-/// The answer to an acquire on a host that takes part in a drill: it holds once the caller has waited.
+/// The response to a request for a permit on a host that takes part in a drill. The caller must wait before it acts on
+/// the answer.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Delayed {
-    /// How long, in microseconds.
+    /// How long to wait, in microseconds.
     pub wait_us: u64,
-    /// What holds then.
+    /// The permit or rejection that applies after the wait.
     pub answer: Result<Permit, Rejection>,
 }
 
@@ -101,8 +102,8 @@ impl DrillReport {
     }
 }
 
-/// The reason code of a call that a drill refused.
+/// The reason code of a call that a drill rejected.
 pub const DRILL: &str = "drill";
 
-/// Most hosts that take part in a drill.
+/// The maximum number of hosts that take part in a drill.
 pub const DRILLED_MAX: usize = 256;

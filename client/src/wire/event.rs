@@ -1,8 +1,9 @@
-//! The events that a watcher receives: every breaker transition and every step of an opening.
+//! The events that a watcher receives: every breaker transition and every step of a cluster-wide trip (`Opening`).
 //!
-//! Each host reports its own part in an opening. Probes are the host's, but opening numbers are the cluster's, so that
-//! the streams of several hosts can be merged. The entry event carries the full judgement, which is not available
-//! later. Since version 8 of the protocol, the agent also keeps recent events for reading afterwards.
+//! Each host reports its own participation in a cluster trip. Probes are the host's, but the trips' numbers are the
+//! cluster's, so that the streams of several hosts can be merged. The entry event carries the full evaluation of the
+//! trip condition, which is not available later. Since version 8 of the protocol, the agent also keeps recent events
+//! for reading afterwards.
 
 use std::fmt;
 use std::str::FromStr;
@@ -31,9 +32,10 @@ pub enum Event {
         retry_after_ms: Option<u64>,
     },
     /// A limit was exceeded without a change of state. With the code `pool_full`, `calls_overdue`, `max_concurrent`,
-    /// `permits_out`, `unconfirmed`, `waiting_turn`, `application_breaker` or `drill`, calls are rejected until an event
-    /// with the code `limit_over`. With the code `outlier`, an instance is an outlier until an event with the code
-    /// `outlier_over`. With any other code, a metrics-only breaker met a condition that would have tripped it.
+    /// `rate_limited`, `permits_out`, `unconfirmed`, `waiting_turn`, `application_breaker` or `drill`, calls are
+    /// rejected until an event with the code `limit_over`. With the code `outlier`, an instance is an outlier until an
+    /// event with the code `outlier_over`. With any other code, a metrics-only breaker met a condition that would have
+    /// tripped it.
     Exceeded {
         /// The name of the service, or `SERVICE/INSTANCE` for an outlier.
         service: String,
@@ -45,12 +47,12 @@ pub enum Event {
         /// The number of events missed.
         events: u64,
     },
-    /// This host took a step in a cluster-wide opening. If the step changes the breaker's state, a `transition` event
-    /// follows.
+    /// This host took a step in a cluster-wide trip, which the protocol calls an opening. If the step changes the
+    /// breaker's state, a `transition` event follows.
     Opening {
         /// The name of the service.
         service: String,
-        /// The number of the opening.
+        /// The number of the cluster-wide trip.
         number: u64,
         /// The step.
         step: OpeningStep,
@@ -96,13 +98,13 @@ pub enum Event {
     },
 }
 
-/// The code of the event that ends a limit's rejections.
+/// The reason code of the event which says that a limit has stopped rejecting calls.
 pub const LIMIT_OVER: &str = "limit_over";
 
-/// The code of the event that names an instance as an outlier.
+/// The reason code of the event which says that an instance has become an outlier.
 pub const OUTLIER: &str = "outlier";
 
-/// The code of the event that clears such an instance.
+/// The reason code of the event which says that an instance is no longer an outlier.
 pub const OUTLIER_OVER: &str = "outlier_over";
 
 const LIMIT_CODES: [&str; 10] = [
@@ -119,7 +121,7 @@ const LIMIT_CODES: [&str; 10] = [
 ];
 
 impl Event {
-    /// The service that it concerns.
+    /// Returns the service that the event concerns, if any.
     #[must_use]
     pub fn service(&self) -> Option<&str> {
         match self {
@@ -134,26 +136,26 @@ impl Event {
         }
     }
 
-    /// Whether it concerns this service, or an outlier among its instances.
+    /// Returns whether the event concerns this service, or an outlier among its instances.
     #[must_use]
     pub fn concerns(&self, service: &str) -> bool {
         let is_of_instance = |name: &str| name.rsplit_once('/').is_some_and(|(parent, _)| parent == service);
         self.service().is_some_and(|name| name == service || self.is_of_outlier() && is_of_instance(name))
     }
 
-    /// Whether it says that an instance has become an outlier, or is no longer one.
+    /// Returns whether the event says that an instance has become an outlier, or is no longer one.
     #[must_use]
     pub fn is_of_outlier(&self) -> bool {
         matches!(self, Self::Exceeded { reason, .. } if [OUTLIER, OUTLIER_OVER].contains(&reason.code.as_str()))
     }
 
-    /// Whether it says that a limit or a drill has begun to reject calls, or has stopped.
+    /// Returns whether the event says that a limit or a drill has begun to reject calls, or has stopped.
     #[must_use]
     pub fn is_of_limit(&self) -> bool {
         matches!(self, Self::Exceeded { reason, .. } if LIMIT_CODES.contains(&reason.code.as_str()))
     }
 
-    /// The version of the protocol that brought it.
+    /// Returns the protocol version that added this event.
     #[must_use]
     pub fn since_version(&self) -> u16 {
         match self {
@@ -183,23 +185,23 @@ pub enum ShareChange {
     Failures,
 }
 
-/// A step of this host in a cluster-wide opening.
+/// A step of this host in a cluster-wide trip, which the protocol calls an opening.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "_schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum OpeningStep {
-    /// The host entered the opening.
+    /// The host entered the trip.
     Entered {
         /// How the host entered it.
         how: Entry,
-        /// The number of the opening that the host was in before, if any.
+        /// The number of the trip that the host was in before, if any.
         from: Option<u64>,
-        /// The source of the evidence: `cluster` or `hearsay`.
+        /// The source of the evidence: `cluster`, or `hearsay` for peer reports alone.
         evidence: Evidence,
         /// The evaluation of the trip condition at that time.
         judged: JudgementStatus,
     },
-    /// The host did not enter the opening, because too many of its services are already open on peer reports alone.
+    /// The host did not enter the trip, because too many of its services are already open on peer reports alone.
     /// Current agents do not send this step.
     Capped {
         /// The number of services that are open on peer reports alone.
@@ -211,24 +213,24 @@ pub enum OpeningStep {
     HalfOpen,
     /// This host claimed a probe, and sends it.
     ProbeClaimed {
-        /// The number of the probe within the opening.
+        /// The number of the probe within the trip.
         probe: u32,
     },
     /// A probe from this host completed.
     ProbeOver {
-        /// The number of the probe within the opening.
+        /// The number of the probe within the trip.
         probe: u32,
         /// Whether the probe succeeded.
         good: bool,
     },
-    /// The host left the opening.
+    /// The host left the trip.
     Left {
         /// The reason for leaving.
         reason: Reason,
     },
 }
 
-/// How a host entered an opening.
+/// How a host entered a cluster-wide trip.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "_schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
@@ -237,45 +239,45 @@ pub enum Entry {
     Started,
     /// The host tripped on its own evaluation, after other hosts.
     Joined,
-    /// The host followed its peers, because enough of them were in the opening.
+    /// The host followed its peers, because enough of them were in the trip.
     Adopted,
 }
 
 /// The position of an event in an agent's history. Written `LIFE-NUMBER`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct EventId {
-    /// The agent's incarnation when it started.
+    /// The agent's incarnation number when it started, which identifies this run of the agent.
     pub life: u64,
     /// The event's number since that start, from 1.
     pub number: u64,
 }
 
-/// Something that has happened.
+/// A past event that the agent has recorded.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct RecordedEvent {
-    /// Its id.
+    /// The ID of the event.
     pub id: EventId,
-    /// Milliseconds since then.
+    /// Milliseconds since the event.
     pub ago_ms: u64,
-    /// What it was.
+    /// The event itself.
     pub event: Event,
 }
 
-/// A page of what has happened, the oldest first.
+/// A page of recorded events, oldest first.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct EventsPage {
     /// The events.
     pub events: Vec<RecordedEvent>,
-    /// Events that were asked for and are no longer kept.
+    /// The number of requested events that the agent no longer keeps.
     pub missed: u64,
     /// The last event examined: the cursor for the next page.
     pub upto: EventId,
-    /// Whether there are more to read at once.
+    /// Whether further events are already available after this page.
     pub more: bool,
 }
 
 impl RecordedEvent {
-    /// When it happened, if the clock shows `now`.
+    /// Returns the time of the event, given the current time `now`.
     #[must_use]
     pub fn at(&self, now: SystemTime) -> SystemTime {
         now.checked_sub(Duration::from_millis(self.ago_ms)).unwrap_or(SystemTime::UNIX_EPOCH)

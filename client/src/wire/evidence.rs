@@ -1,4 +1,4 @@
-//! What decisions rest on, as plain data: whose evidence, what was judged, and what each peer says.
+//! The evidence for decisions, as plain data: its source, the evaluation of the trip condition, and each peer's report.
 //!
 //! Every value is a count or an age. Calls are counted over seven nested trailing spans ([`SPANS_MS`]). Terms and
 //! numbers are those that the agent's core decided by, so a reader can recompute the judgement.
@@ -18,7 +18,7 @@ pub enum Evidence {
     Operator,
     /// Calls on this host and its peers.
     Cluster,
-    /// Calls on peers only; no call failed on this host.
+    /// Peer reports alone: calls failed on peers, but none failed on this host.
     Hearsay,
 }
 
@@ -31,7 +31,7 @@ pub enum Authority {
     Authoritative,
     /// Peer reports only make the local breaker trip sooner.
     Accelerate,
-    /// Peer reports have no effect. The host sends and displays evidence, but never joins an opening.
+    /// Peer reports have no effect. The host sends and displays evidence, but never joins a cluster-wide trip.
     Advisory,
 }
 
@@ -39,17 +39,17 @@ pub enum Authority {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "_schema", derive(schemars::JsonSchema))]
 pub struct ClusterStatus {
-    /// The current opening, or one that closed recently.
+    /// The current cluster-wide trip, or one that closed recently.
     pub opening: Option<OpeningStatus>,
     /// The current evaluation of the trip condition.
     pub judged: JudgementStatus,
 }
 
-/// This host's state in a cluster-wide opening.
+/// This host's participation in a cluster-wide trip, which the protocol calls an opening.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "_schema", derive(schemars::JsonSchema))]
 pub struct OpeningStatus {
-    /// The number of the opening.
+    /// The number of the trip.
     pub number: u64,
     /// The current phase.
     pub phase: Phase,
@@ -57,13 +57,13 @@ pub struct OpeningStatus {
     pub since_ms: u64,
     /// Milliseconds until the phase ends; `null` if there is no set time.
     pub ends_in_ms: Option<u64>,
-    /// The source of the evidence on which this host entered: `cluster` or `hearsay`.
+    /// The source of the evidence on which this host entered: `cluster`, or `hearsay` for peer reports alone.
     pub evidence: Evidence,
     /// The evaluation of the trip condition when this host entered, even if it only followed its peers.
     pub entered_by: JudgementStatus,
 }
 
-/// The phase of an opening on one host.
+/// The phase of a cluster-wide trip on one host.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "_schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
@@ -72,7 +72,7 @@ pub enum Phase {
     Open,
     /// Only probes are allowed, one at a time.
     HalfOpen,
-    /// The opening has closed.
+    /// The trip has ended.
     Closed,
 }
 
@@ -94,7 +94,7 @@ pub struct JudgementStatus {
     pub failed_needed: u64,
     /// The number of hosts on which the service is failing.
     pub failing_hosts: u32,
-    /// The number of failing hosts whose local breaker is open.
+    /// The number of failing hosts that have tripped: their local breaker is open.
     pub standing_hosts: u32,
     /// The number of failing hosts required to trip.
     pub hosts_needed: u32,
@@ -128,16 +128,17 @@ pub struct PeerDigest {
     pub state: State,
     /// Milliseconds since the peer entered that state, including the age of the report.
     pub since_ms: u64,
-    /// Calls in the window of the peer's breaker. In an opening: its probes and late outcomes in the longest span.
+    /// Calls in the window of the peer's breaker. In a cluster-wide trip, these are its probes and late outcomes in the
+    /// longest span.
     pub total: u64,
     /// Those calls that failed, excluding failures caused by the peer's host.
     pub failed: u64,
     /// The peer's calls in seven trailing spans, from 16 ms to 65,536 ms, each four times as long as the previous one.
-    /// In an opening, only the longest includes `total` and `failed`.
+    /// In a cluster-wide trip, only the longest includes `total` and `failed`.
     pub spans: [SpanCounts; SPANS_MS.len()],
     /// The flags of the report.
     pub flags: DigestFlags,
-    /// The peer's current opening, or one that closed recently.
+    /// The peer's current cluster-wide trip, or one that closed recently.
     pub opening: Option<PeerOpening>,
     /// Milliseconds since the peer created the report.
     pub age_ms: u64,
@@ -157,23 +158,24 @@ pub struct SpanCounts {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "_schema", derive(schemars::JsonSchema))]
 pub struct DigestFlags {
-    /// The peer's local breaker is open because the service failed. It counts as a failing host, whatever its counts.
+    /// The peer has tripped: its local breaker is open because the service failed. It counts as a failing host,
+    /// whatever its counts.
     pub standing: bool,
     /// The peer is unhealthy, and the cluster ignores its evidence.
     pub sick: bool,
     /// The peer is isolated: it reaches fewer than half of its peers.
     pub deaf: bool,
-    /// The peer sends evidence, but never joins an opening.
+    /// The peer sends evidence, but never joins a cluster-wide trip.
     pub advisory: bool,
     /// A client on the peer asked to call the service in the last ten seconds.
     pub wanted: bool,
 }
 
-/// A peer's state in a cluster-wide opening.
+/// A peer's participation in a cluster-wide trip, which the protocol calls an opening.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "_schema", derive(schemars::JsonSchema))]
 pub struct PeerOpening {
-    /// The number of the opening.
+    /// The number of the trip.
     pub number: u64,
     /// The phase on that peer.
     pub phase: Phase,
@@ -181,5 +183,5 @@ pub struct PeerOpening {
     pub since_ms: u64,
 }
 
-/// How long the spans are, in milliseconds.
+/// The lengths of the trailing time spans over which calls are counted, in milliseconds.
 pub const SPANS_MS: [u64; 7] = [16, 64, 256, 1_024, 4_096, 16_384, 65_536];

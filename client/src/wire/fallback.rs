@@ -1,47 +1,48 @@
-//! What an application is to do instead of a call, as the agent's configuration says it for a service.
+//! The fallback that the agent's configuration sets for a service.
 
 use serde::{Deserialize, Serialize};
 
-/// What to do instead of a call that is refused or fails.
+/// A service's configured fallback: what to do when a call is rejected or fails.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum FallbackRule {
-    /// Nothing.
+    /// Use no fallback.
     Off,
-    /// Give the last good answer.
+    /// Return the last successful response.
     CachedResponse {
-        /// If it is no older than this, in milliseconds.
+        /// The maximum age of that response, in milliseconds.
         max_age_ms: u64,
-        /// Most answers kept.
+        /// The maximum number of cached responses.
         max_entries: Option<u64>,
-        /// Most bytes kept.
+        /// The maximum size of the cache, in bytes.
         max_bytes: Option<u64>,
     },
-    /// Give this answer.
+    /// Return a fixed value.
     DefaultValue {
-        /// As JSON.
+        /// The value, as JSON.
         json: String,
     },
     /// Run the application's fallback function.
     DegradedFunction,
-    /// Ask others, in this order.
+    /// Call other services, in this order.
     AlternativeServices {
-        /// Their paths.
+        /// The names of those services.
         services: Vec<String>,
     },
-    /// Leave the feature out.
+    /// Turn off the feature that needs the call.
     FeatureOff,
-    /// Ask others, first the one that is likely to answer soonest. Since version 12; before it is [`Self::AlternativeServices`].
+    /// Call other services, beginning with the one that is likely to respond soonest. Since protocol version 12; older
+    /// clients receive [`Self::AlternativeServices`] instead.
     BestService {
-        /// Their paths.
+        /// The names of those services.
         services: Vec<String>,
     },
 }
 
 impl FallbackRule {
-    /// The most cached answers, if a rule has no `max_entries`.
+    /// The maximum number of cached responses, if a rule has no `max_entries`.
     pub const DEFAULT_ENTRIES: u64 = 1_000;
 
-    /// The most cached bytes, if a rule has no `max_bytes`.
+    /// The maximum size of the cache in bytes, if a rule has no `max_bytes`.
     pub const DEFAULT_BYTES: u64 = 16 << 20;
 }

@@ -17,7 +17,7 @@ pub struct HistoryPage {
     pub incidents: Vec<Incident>,
 }
 
-/// For each row of history: the length of a period in milliseconds, and the number of periods.
+/// For each series in [`HistoryPage::stretches`]: the length of a period in milliseconds, and the number of periods.
 pub const STRETCHES: [(u64, u64); 4] = [(300_000, 12), (3_600_000, 24), (86_400_000, 7), (7 * 86_400_000, 5)];
 
 /// One period of history.
@@ -97,18 +97,18 @@ pub enum FallbackKind {
 /// How often fallbacks of one kind were tried since the last report.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FallbackUse {
-    /// Path of the service that they stood in for.
+    /// The name of the service whose calls the fallbacks replaced.
     pub service: String,
-    /// Which kind.
+    /// The kind of fallback.
     pub kind: FallbackKind,
-    /// How often.
+    /// The number of attempts.
     pub tried: u64,
-    /// Of these, with an answer.
+    /// The number of attempts that returned a result.
     pub answered: u64,
 }
 
 impl Figures {
-    /// All of them, in their order.
+    /// Returns all fields as an array, in the order of their declaration.
     #[must_use]
     pub fn numbers(self) -> [u64; FIGURES] {
         let Self { calls, failed, refused, spared_ppm, timed, took_us, trips, recovered, recovering_ms, .. } = self;
@@ -116,7 +116,7 @@ impl Figures {
         [calls, failed, refused, spared_ppm, timed, took_us, trips, recovered, recovering_ms, fallbacks, answered]
     }
 
-    /// From all of them, in their order.
+    /// Creates the statistics from an array in the order of [`Figures::numbers`].
     #[must_use]
     pub fn of(numbers: [u64; FIGURES]) -> Self {
         let [calls, failed, refused, spared_ppm, timed, took_us, trips, recovered, recovering_ms, fallbacks, answered] =
@@ -145,5 +145,5 @@ impl Figures {
     }
 }
 
-/// How many there are.
+/// The number of fields in [`Figures`].
 pub const FIGURES: usize = 11;

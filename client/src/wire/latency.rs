@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 /// A page of latencies.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LatencyPage {
-    /// Services of which something is known, in order of name.
+    /// The services that have latencies or a warning to report, sorted by name.
     pub services: Vec<ServiceLatency>,
     /// Where the next page begins; `None` on the last.
     pub next: Option<String>,

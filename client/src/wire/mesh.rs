@@ -2,12 +2,12 @@
 
 use serde::{Deserialize, Serialize};
 
-/// The proxies of all hosts, and the health checks of a service or of those in trouble.
+/// The proxies of all hosts, and the health checks of one service or of all unhealthy ones.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Mesh {
-    /// In order of host.
+    /// The proxies, sorted by host.
     pub proxies: Vec<HostProxy>,
-    /// In order of service.
+    /// The health checks, sorted by service.
     pub checks: Vec<CheckedService>,
 }
 
@@ -64,7 +64,7 @@ pub struct CheckedService {
 }
 
 impl ProxyKind {
-    /// Its name as its makers write it.
+    /// Returns the product's official name, such as `HAProxy`.
     #[must_use]
     pub fn as_str(self) -> &'static str {
         match self {

@@ -214,7 +214,7 @@ pub enum Request {
         /// The most services to return; the agent may send fewer, to stay within a frame.
         limit: u32,
     },
-    /// The last times that calls to a service, or to any, were refused. Answered by [`Response::Incidents`]. Since version 11.
+    /// The latest incidents of one service, or of all. Answered by [`Response::Incidents`]. Since version 11.
     Incidents {
         /// Only this service.
         service: Option<String>,
@@ -236,23 +236,23 @@ pub enum Request {
     Drills,
 }
 
-/// Whom a permit belongs to.
+/// The owner of a permit, which determines how long the permit lasts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Hold {
-    /// To the connection: lost with it, the permit is cancelled.
+    /// The connection owns the permit. If the connection ends, the permit is cancelled.
     Connection,
-    /// To the user behind the connection, until its lease runs out: any connection of that user may report it.
+    /// The connection's user owns the permit until its lease expires. Any connection of that user may report it.
     Detached,
 }
 
-/// Whether a status carries the digests of peers.
+/// Whether a status includes the peers' reports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum WithPeers {
-    /// Only this agent's view.
+    /// The status has only this agent's view.
     No,
-    /// With each peer's newest failure digest.
+    /// The status includes each peer's newest report (its failure digest).
     Yes,
 }
 
@@ -277,7 +277,7 @@ pub enum Action {
 }
 
 impl Action {
-    /// Whether it holds for a while, or until another.
+    /// Returns whether the action stays in effect until it expires or another replaces it. The others take effect once.
     #[must_use]
     pub fn holds(self) -> bool {
         match self {
@@ -348,7 +348,7 @@ pub enum Response {
     Latency(LatencyPage),
     /// Baselines. Since version 11.
     Usual(BaselinePage),
-    /// Times in which calls were refused. Since version 11.
+    /// Recent incidents. Since version 11.
     Incidents(IncidentsPage),
     /// The answer to an acquire that holds once the caller has waited. Since version 13.
     Delayed(Delayed),
@@ -397,7 +397,7 @@ pub enum Retry {
     No,
 }
 
-/// Why a call was allowed.
+/// Why a call was allowed: by the breaker's decision, because the policy is not fully enforced, or without tracking.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "_schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
@@ -424,7 +424,7 @@ pub struct Rejection {
     pub evidence: Evidence,
     /// Milliseconds until the call may be retried; `null` if unknown.
     pub retry_after_ms: Option<u64>,
-    /// The number of the opening, if the rejection is a cluster-wide decision.
+    /// The number of the cluster-wide trip, if the rejection is the cluster's decision.
     pub number: Option<u64>,
     /// The evaluation behind the cluster's decision; `null` if the local breaker or an override rejected the call.
     pub judged: Option<JudgementStatus>,
@@ -463,18 +463,18 @@ pub struct Receipt {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Verdict {
-    /// It would.
+    /// The call would be allowed, for this reason.
     Allowed(Standing),
-    /// It would not.
+    /// The call would be rejected, for this reason.
     Refused(Rejection),
 }
 
 /// Why a request was not carried out.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Failure {
-    /// For programs.
+    /// The error code, for programs.
     pub code: FailureCode,
-    /// For people: what was wrong and what was expected.
+    /// A human-readable message that says what was wrong and what was expected.
     pub text: String,
 }
 

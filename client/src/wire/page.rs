@@ -1,10 +1,10 @@
 //! The page: what the agent has decided about each service, in memory that every client can read and only the agent writes.
 //!
 //! The page consists of native-endian 64-bit words. The header has eight: a magic word, the layout version, the number
-//! of slots, a heartbeat that changes at least twice a second, the agent's monotonic clock at that beat, and
-//! feature bits; the rest are 0. Each slot (`place` in the API) has two: the decision ([`Word`]), and the retry time in nanoseconds of the
-//! host's monotonic clock, or 0 if unknown. The agent assigns slots ([`Located`]) and may reuse them, so each decision
-//! carries its service's number ([`Decision::tenant`]) for readers to check.
+//! of slots, a heartbeat that changes at least twice a second, the agent's monotonic clock at that beat, and feature
+//! bits; the rest are 0. Each slot (`place` in the API) has two: the decision ([`Word`]), and the retry time in
+//! nanoseconds of the host's monotonic clock, or 0 if unknown. The agent assigns slots ([`Located`]) and may reuse
+//! them, so each decision carries its service's number ([`Decision::tenant`]) for readers to check.
 //!
 //! | bits of a decision | meaning |
 //! |---|---|
@@ -53,7 +53,7 @@ pub const PAGE_FEATURES: usize = 5;
 #[doc(hidden)]
 pub const FEATURE_PURPOSE: u64 = 1;
 
-/// The header word that is not 0 while the agent may refuse a call to some service; 0 for older agents.
+/// The header word that is not 0 while the agent may reject a call to some service; 0 for older agents.
 #[doc(hidden)]
 pub const PAGE_RESTRICTS: usize = 6;
 
@@ -73,7 +73,7 @@ pub const PAGE_MAX: usize = (PAGE_HEADER + SLOTS_MAX * SLOT_WORDS) * size_of::<u
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[doc(hidden)]
 pub struct Located {
-    /// Its slot.
+    /// The index of the service's slot.
     pub place: u32,
     /// The number its decisions bear.
     pub tenant: u32,
@@ -89,15 +89,16 @@ pub struct Located {
 pub struct Used {
     /// Path of the service.
     pub service: String,
-    /// Calls that were admitted.
+    /// Calls that were allowed.
     pub granted: u32,
-    /// Calls that were refused.
+    /// Calls that were rejected.
     pub rejected: u32,
     /// All admitted calls still in flight; at most [`CALLS_IN_FLIGHT_MAX`].
     pub under_way: u32,
 }
 
-/// More calls than any process has in flight. A larger value would only distort the displayed sum.
+/// The maximum number of calls in flight that a client may report for a service. No process has that many, and a larger
+/// value would only distort the displayed sum.
 pub const CALLS_IN_FLIGHT_MAX: u32 = 1 << 20;
 
 /// Which side samples the calls when only a share is admitted.
@@ -254,7 +255,8 @@ impl Word {
         (self.0 ^ other.0) >> GENERATION_AT == 0
     }
 
-    /// A number for the service and its state: the same for two words that [`Word::is_as`] calls alike.
+    /// Returns a number that identifies the service and the generation of its state. It is equal for two words if
+    /// [`Word::is_as`] is true for them.
     #[must_use]
     pub fn stay(self) -> u64 {
         self.0 >> GENERATION_AT
@@ -433,7 +435,7 @@ mod tests {
     }
 
     #[test]
-    fn an_empty_place_lets_nobody_go_by_it() {
+    fn empty_slot_has_no_decision_and_allows_no_call() {
         assert_eq!(Word::NOBODY.decision(), None);
         assert!(!Word::NOBODY.lets_all_go());
         assert_eq!((next_tenant(TENANT_MAX), next_tenant(0), next_tenant(7)), (1, 1, 8));

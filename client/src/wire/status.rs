@@ -1,6 +1,6 @@
-//! What status and members answer: the agent, its services, its peers, as plain data.
+//! The responses to requests for the status and the members, as plain data: the agent, its services and its peers.
 //!
-//! Kept apart from the requests because only people and dashboards read it; nothing on a call's path does.
+//! They are separate from the requests because only people and dashboards read them. Guarding a call does not use them.
 
 use serde::{Deserialize, Serialize};
 
@@ -136,7 +136,7 @@ impl ServiceStatus {
         self.reason.as_ref().is_some_and(|reason| reason.code == "degraded")
     }
 
-    /// Returns whether health checks, rather than calls, opened the breaker.
+    /// Returns whether calls are rejected because failed health checks, rather than failed calls, opened the breaker.
     #[must_use]
     pub fn is_refused_for_its_checks(&self) -> bool {
         self.state == State::Open && self.reason.as_ref().is_some_and(|reason| reason.code == "health_check")
@@ -155,7 +155,8 @@ pub enum Recovery {
     },
     /// Only probes are allowed.
     Probing {
-        /// Probes that have succeeded. In an opening: those of all hosts since the last failed probe.
+        /// Probes that have succeeded. In a cluster-wide trip, these are the probes of all hosts since the last failed
+        /// one.
         good: u64,
         /// The number of probes required.
         needed: u64,

@@ -44,7 +44,8 @@ pub struct WaitReport {
     /// The wait of any of its calls.
     pub wait_us: u64,
     pub calls: u32,
-    /// The calls since the last report whose wait has ended with the agent's refusal.
+    /// The number of calls since the last report that were rejected because the agent still refused them when their
+    /// wait ended.
     pub rejected: u32,
 }
 

@@ -103,7 +103,7 @@ async fn a_socket_on_which_nobody_listens_is_said_to_be_one() {
 }
 
 #[tokio::test]
-async fn a_name_that_nobody_knows_is_said_to_be_one_and_the_status_stays() {
+async fn unknown_name_is_pointed_out_without_changing_the_exit_status() {
     let agent = OnSocket::start(|request: &Request| match request {
         Request::Details { service: Some(service), .. } => {
             let similar = vec!["payments".to_owned()];
@@ -135,7 +135,7 @@ async fn a_name_that_nobody_knows_is_said_to_be_one_and_the_status_stays() {
 }
 
 #[tokio::test]
-async fn what_is_typed_and_what_is_told_reaches_nobody_s_terminal_raw() {
+async fn control_characters_in_arguments_and_responses_are_not_printed() {
     let harmful = "\u{1b}[31mred\u{202e}\u{9b}";
     let agent = OnSocket::start(move |request: &Request| match request {
         Request::Status { .. } => Reaction::Answer(page(&[harmful], None)),
@@ -195,17 +195,17 @@ async fn check_takes_a_detached_permit_that_report_accepts() {
 }
 
 #[tokio::test]
-async fn check_returns_10_when_refused_and_11_for_an_unknown_service() {
+async fn check_returns_10_when_rejected_and_11_for_an_unknown_service() {
     let agent = OnSocket::start(|request: &Request| match request {
         Request::Acquire { service, .. } if service == "unknown" => failed(FailureCode::UnknownService),
         _ => Reaction::Answer(rejected("payments")),
     });
-    let refused = breakerctl(&agent.path, &["check", "payments"]).await;
-    assert_eq!(code(&refused), 10);
+    let ended = breakerctl(&agent.path, &["check", "payments"]).await;
+    assert_eq!(code(&ended), 10);
     let text = "rejected: payments is open: failure rate 60 % >= 50 % (12 of 20 calls); retry after 12.5s\n";
-    assert_eq!(out(&refused), text);
-    let refused = breakerctl(&agent.path, &["check", "payments", "--format", "json"]).await;
-    assert_eq!(document(&refused)["rejection"]["retry_after_ms"], 12_500);
+    assert_eq!(out(&ended), text);
+    let ended = breakerctl(&agent.path, &["check", "payments", "--format", "json"]).await;
+    assert_eq!(document(&ended)["rejection"]["retry_after_ms"], 12_500);
     let unknown = breakerctl(&agent.path, &["check", "unknown"]).await;
     assert_eq!((code(&unknown), err(&unknown)), (11, "breakerctl: the agent says no\n".to_owned()));
 }

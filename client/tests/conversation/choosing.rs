@@ -125,7 +125,7 @@ async fn successes_are_merged_and_a_hang_is_reported_once_while_it_lasts() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_failure_precedes_that_of_the_service_even_if_only_an_inner_guard_sees_it() {
+async fn instance_failure_is_reported_first_even_from_an_inner_guard() {
     let (agent, service) = WeighingAgent::start(&[]);
     choices(&service, &["a"], "a", 1).await;
     let inner = |instance: &&'static str| service.call(ready(call(instance, "b")), classify);

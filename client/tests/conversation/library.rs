@@ -123,9 +123,9 @@ async fn a_hedged_call_says_nothing_of_the_one_that_lost() {
 #[tokio::test]
 async fn a_rejection_reaches_the_caller_with_its_reason() {
     let (client, _ear) = in_memory(&patient(), WELCOME, |_| Reaction::Answer(rejected("payments")));
-    let refused = client.acquire("payments").await.unwrap_err();
-    assert_eq!(refused.retry_after(), Some(Duration::from_millis(12_500)));
-    assert_eq!(refused.to_string(), "calls to payments are rejected: failure rate 60 % >= 50 % (12 of 20 calls)");
+    let rejection = client.acquire("payments").await.unwrap_err();
+    assert_eq!(rejection.retry_after(), Some(Duration::from_millis(12_500)));
+    assert_eq!(rejection.to_string(), "calls to payments are rejected: failure rate 60 % >= 50 % (12 of 20 calls)");
     assert_eq!(client.counters().rejected, 1);
 }
 
@@ -189,7 +189,7 @@ async fn a_guarded_call_reports_what_classify_makes_of_it() {
 }
 
 #[tokio::test]
-async fn a_refused_call_does_not_run() {
+async fn a_rejected_call_does_not_run() {
     let (client, _ear) = in_memory(&patient(), WELCOME, |_| Reaction::Answer(rejected("a")));
     let never = async { panic!("it ran") };
     let ended: Result<(), CallError<()>> = client.call("a", never, |_| CallReport::success()).await;
@@ -253,7 +253,7 @@ async fn a_client_over_one_stream_works_as_long_as_the_stream() {
 
 /// The last client is dropped with a report still in the queue.
 #[tokio::test]
-async fn what_was_reported_before_the_end_still_reaches_the_agent() {
+async fn report_reaches_the_agent_after_the_client_is_dropped() {
     let (client, mut ear) = in_memory(&patient(), WELCOME, friendly);
     let permit = client.acquire("a").await.unwrap().into_owned();
     drop(client);

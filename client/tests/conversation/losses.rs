@@ -214,7 +214,7 @@ async fn a_client_finds_its_agent_again() {
     }
 }
 
-/// Eight places in the queue, no task that empties it: the ninth question is answered at once.
+/// The queue holds eight requests, and no task empties it, so the ninth request fails at once.
 #[tokio::test(start_paused = true)]
 async fn a_full_queue_fails_open_at_once_and_drops_reports() {
     let connector = Connector::new(|| async { Ok(tokio::io::duplex(64).0) });
@@ -292,9 +292,9 @@ async fn connecting_is_tried_once_for_all_who_wait() {
     assert_eq!(attempts.load(Ordering::Relaxed), 1);
 }
 
-/// 1,024 questions open on the connection and eight in the queue: one more finds no place.
+/// With 1,024 requests pending on the connection and eight in the queue, there is no room for another.
 #[tokio::test(start_paused = true)]
-async fn at_the_limit_of_open_questions_the_queue_fills_and_the_next_goes_unguarded_at_once() {
+async fn call_goes_unguarded_when_pending_requests_and_queue_are_full() {
     const OPEN_MAX: usize = 1_024;
     let options = Options { queue_max: 8, ..deadline(50) };
     let (client, mut ear) = in_memory(&options, WELCOME, |_: &Request| Reaction::Nothing);

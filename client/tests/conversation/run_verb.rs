@@ -41,7 +41,7 @@ async fn the_exit_status_is_returned_and_reported() {
 }
 
 #[tokio::test]
-async fn refused_returns_75_and_runs_nothing() {
+async fn rejection_returns_75_and_runs_nothing() {
     let agent = OnSocket::start(|_: &Request| Reaction::Answer(rejected("payments")));
     let ended = breakerctl(&agent.path, &["run", "payments", "--", "echo", "ran"]).await;
     assert_eq!((code(&ended), out(&ended)), (75, String::new()));
@@ -49,7 +49,7 @@ async fn refused_returns_75_and_runs_nothing() {
 }
 
 #[tokio::test]
-async fn refused_runs_the_fallback_and_tells_of_nothing_else() {
+async fn rejection_runs_the_fallback_and_reports_only_that() {
     let mut agent = OnSocket::start(|_: &Request| Reaction::Answer(rejected("payments")));
     let words = ["run", "payments", "--fallback", "echo cached; exit 3", "--", "echo", "ran"];
     let ended = breakerctl(&agent.path, &words).await;
@@ -172,7 +172,7 @@ async fn a_permit_lost_on_the_way_is_reported_as_a_call_without_one() {
 }
 
 #[tokio::test]
-async fn a_command_slower_than_the_policy_allows_is_reported_as_a_timeout_and_not_killed() {
+async fn slow_command_is_reported_as_a_timeout_but_not_killed() {
     let mut agent = OnSocket::start(|request: &Request| match request {
         Request::Acquire { .. } => Reaction::Answer(Response::Granted(Permit {
             id: Some(7),

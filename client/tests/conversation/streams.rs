@@ -71,7 +71,7 @@ async fn a_timeout_before_the_first_data_is_a_stall_only_in_a_read() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn late_and_paused_readers_hold_no_worker_and_succeed_with_the_time_to_the_headers() {
+async fn slow_readers_hold_no_worker_and_add_no_latency() {
     for adapter in ADAPTERS {
         for reads in 0..3 {
             let mut provider = Provider::familiar(adapter, "model").await;
@@ -186,7 +186,7 @@ async fn the_trouble_ends_after_three_probes_in_a_row_have_worked() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_failure_of_a_guard_around_the_reading_is_the_outcome_of_a_call_and_then_of_a_probe() {
+async fn guard_around_the_reading_decides_the_outcome_of_calls_and_probes() {
     let overloaded = || CallReport::failure("overloaded");
     for adapter in ADAPTERS {
         let provider = Provider::familiar(adapter, "model").await;

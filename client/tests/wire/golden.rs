@@ -32,30 +32,30 @@ fn line(name: &str, bytes: &[u8]) -> String {
 fn bytes_of(file: &str) -> Vec<BytesMut> {
     let of = |line: &str| {
         let (_, hex) = line.split_once(' ').expect("a name and bytes");
-        let byte = |place| u8::from_str_radix(&hex[place..place + 2], 16).expect("hexadecimal");
+        let byte = |index| u8::from_str_radix(&hex[index..index + 2], 16).expect("hexadecimal");
         (0..hex.len()).step_by(2).map(byte).collect()
     };
     file.lines().map(of).collect()
 }
 
 /// Ids of one, three and five bytes in turn.
-fn id(place: usize) -> u32 {
-    [7, 300, u32::MAX][place % 3]
+fn id(index: usize) -> u32 {
+    [7, 300, u32::MAX][index % 3]
 }
 
 fn request_frames() -> Vec<RequestFrame> {
-    requests().into_iter().enumerate().map(|(place, request)| RequestFrame { id: id(place), request }).collect()
+    requests().into_iter().enumerate().map(|(index, request)| RequestFrame { id: id(index), request }).collect()
 }
 
 fn response_frames() -> Vec<ResponseFrame> {
-    responses().into_iter().enumerate().map(|(place, response)| ResponseFrame { id: id(place), response }).collect()
+    responses().into_iter().enumerate().map(|(index, response)| ResponseFrame { id: id(index), response }).collect()
 }
 
 #[test]
 fn hellos_have_the_bytes_of_the_golden_file() {
     let text: String = hellos().iter().map(|(name, bytes)| line(name, bytes)).collect();
     assert_eq!(text, HELLOS, "\n{text}");
-    let hello = |place: usize| <[u8; 8]>::try_from(&bytes_of(HELLOS)[place][..]).unwrap();
+    let hello = |index: usize| <[u8; 8]>::try_from(&bytes_of(HELLOS)[index][..]).unwrap();
     assert_eq!(VersionRange::from_hello(hello(1)).unwrap(), VersionRange { min: 1, max: 515 });
     assert_eq!(Greeting::from_hello(hello(2)).unwrap(), Greeting::Welcome { version: 6 });
     assert_eq!(Greeting::from_hello(hello(3)).unwrap(), Greeting::NoCommonVersion { agent_max: 6 });

@@ -174,9 +174,9 @@ proptest! {
         let responses = responses();
         let response = responses[sample % responses.len()].clone();
         let mut body = to_bytes(&ResponseFrame { id: 1, response }).unwrap();
-        for (place, byte) in damage {
-            let place = place.index(body.len());
-            body[place] = byte;
+        for (position, byte) in damage {
+            let position = position.index(body.len());
+            body[position] = byte;
         }
         let _ = ClientCodec::default().decode(&mut frame(&body));
     }

@@ -534,8 +534,8 @@ fn in_cluster_trip(phase: Phase) -> ServiceStatus {
     let opening = OpeningStatus { number: 300, phase, since_ms: 28, ends_in_ms, evidence, entered_by: judgement() };
     let judged = JudgementStatus { trips: false, scope: Scope::Zone, first_hand_good: false, ..judgement() };
     let flags = DigestFlags { standing: true, sick: true, deaf: false, advisory: true, wanted: false };
-    let stay = PeerOpening { number: 299, phase, since_ms: 29 };
-    let peer = PeerDigest { zone: Some("eu-1b".into()), flags, opening: Some(stay), ..peer() };
+    let participation = PeerOpening { number: 299, phase, since_ms: 29 };
+    let peer = PeerDigest { zone: Some("eu-1b".into()), flags, opening: Some(participation), ..peer() };
     ServiceStatus { cluster: Some(ClusterStatus { opening: Some(opening), judged }), peers: vec![peer], ..service() }
 }
 
@@ -594,7 +594,7 @@ fn shares() -> impl Iterator<Item = Response> {
         .map(|why| Response::Event(Event::Share { service: "a".into(), share_ppm: 350_000, why }))
 }
 
-/// Every step of an opening, and every way into one.
+/// Every step of a cluster trip, and every way into one.
 fn steps() -> impl Iterator<Item = Response> {
     let entered = |how, from| {
         let evidence = if how == Entry::Adopted { Evidence::Hearsay } else { Evidence::Cluster };

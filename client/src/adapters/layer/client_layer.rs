@@ -25,8 +25,9 @@ type BoxError = Box<dyn Error + Send + Sync>;
 /// Wraps a client in a breaker: `ClientLayer::by_host(client, tonic::body::Body::new).layer(channel)`.
 ///
 /// The client's errors are boxed, but unchanged. A rejection or a timeout is a [`crate::GuardError`]. tonic reports a
-/// rejection as `Unavailable`, and for HTTP its sources end with an I/O error `ConnectionRefused`. Waiting for an
-/// upload's source does not count against the service, nor does cancelling the call while data flows.
+/// rejection as `Unavailable`. For HTTP, a rejection's chain of sources ends with an I/O error `ConnectionRefused`.
+/// Time spent waiting for the source of an upload does not count against the service, nor does cancelling the call
+/// while data flows.
 ///
 /// hyper-util's error cannot be created from outside, so `is_connect()` does not apply to a rejection. Put this layer
 /// outside tower-http's `FollowRedirect`, or each hop counts. Mark a gRPC stream with `ExpectStream` if it is

@@ -22,8 +22,8 @@ use super::{BreakerMiddleware, send_guarded};
 
 /// Builds a guarded HTTP client that avoids sick instances. See [`BreakerMiddleware::balance`].
 ///
-/// Each request passes the middlewares that you add here, then the guard, and is then sent. So add none to the finished
-/// client with `ClientBuilder::from_client`: those would be skipped.
+/// Each request passes the middlewares that you add here, then the guard, and is then sent. So do not add middlewares
+/// to the finished client with `ClientBuilder::from_client`: those would be skipped.
 #[must_use]
 pub struct BalancedClientBuilder {
     guard: BreakerMiddleware,
@@ -41,11 +41,13 @@ struct Balanced {
 impl BreakerMiddleware {
     /// Starts to build a client that replaces its connections to a sick instance, and chooses among a name's addresses.
     ///
-    /// It keeps up to 16 `reqwest::Client`s in use, and replaces each after a failure or about a minute. `configure` gives
-    /// each its settings, mostly in the background. What they must share, such as a cookie provider, belongs outside it.
+    /// It keeps up to 16 `reqwest::Client`s in use, and replaces each after a failure or about a minute. `configure` is
+    /// called for each of them, mostly in the background. Create anything that they must share, such as a cookie
+    /// provider, outside `configure`.
     ///
-    /// Return the builder that you are given, which has the resolver that chooses addresses. With another builder or
-    /// resolver, connections are only retired. Pass your own resolver to [`BalancedClientBuilder::dns_resolver`].
+    /// `configure` must return the builder that it is given, which has the resolver that chooses addresses. With
+    /// another builder or resolver, the client still replaces connections, but cannot choose their addresses. Pass your
+    /// own resolver to [`BalancedClientBuilder::dns_resolver`].
     ///
     /// ```no_run
     /// # use std::time::Duration;

@@ -35,16 +35,15 @@ pub(crate) fn explained(trouble: CliError, socket: Option<&Path>) -> CliError {
     if !trouble.is_about_socket {
         return trouble;
     }
-    let places = match socket {
+    let paths = match socket {
         Some(path) => vec![path.to_owned()],
         None => Environment::of_process()
             .candidates()
             .iter()
-            .map(|place: &SocketLocation| place.path().to_owned())
+            .map(|location: &SocketLocation| location.path().to_owned())
             .collect(),
     };
-    let found: Vec<(PathBuf, SocketDiagnosis)> =
-        places.into_iter().map(|path| (path.clone(), look_at(&path))).collect();
+    let found: Vec<(PathBuf, SocketDiagnosis)> = paths.into_iter().map(|path| (path.clone(), look_at(&path))).collect();
     let denied =
         found.iter().find(|(_, found)| matches!(found, SocketDiagnosis::Closed(_) | SocketDiagnosis::Denied { .. }));
     let diagnosed = match trouble.exit {
@@ -125,7 +124,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn who_may_not_open_it_is_told_the_group_or_the_key() {
+    fn denied_access_names_the_group_or_the_socket_setting() {
         let diagnosis = |mode, group: &str| {
             SocketDiagnosis::Denied { mode, group: group.into() }.diagnosis(Path::new("/a.sock")).unwrap()
         };

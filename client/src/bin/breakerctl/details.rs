@@ -59,7 +59,7 @@ impl StatusView {
         })
     }
 
-    /// Returns the nearest ancestor that refuses calls, unless the service has its own override.
+    /// Returns the nearest ancestor that rejects calls, unless the service has its own override.
     pub(crate) fn rejecting_above(&self, service: &ServiceStatus) -> Option<&ServiceStatus> {
         if matches!(service.state, State::Disabled | State::MetricsOnly | State::ForcedOpen) {
             return None;
@@ -71,8 +71,8 @@ impl StatusView {
                 self.status.page.services.get(index)
             })
             .find(|above| {
-                let refuses = matches!(above.state, State::Open | State::ForcedOpen | State::HalfOpen);
-                refuses && self.beside(&above.service).is_none_or(|beside| beside.enforced_ppm > 0)
+                let rejects = matches!(above.state, State::Open | State::ForcedOpen | State::HalfOpen);
+                rejects && self.beside(&above.service).is_none_or(|beside| beside.enforced_ppm > 0)
             })
     }
 

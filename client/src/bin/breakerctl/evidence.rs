@@ -1,6 +1,6 @@
-//! Formats the evidence for decisions: the cluster's opening, the judgement, and each peer's report. Pure.
+//! Formats the evidence for decisions: the cluster trip, the judgement, and each peer's report. Pure.
 //!
-//! A user whose calls the cluster refuses has three questions: for how long, based on how many calls and hosts, and
+//! A user whose calls the cluster rejects has three questions: for how long, based on how many calls and hosts, and
 //! reported by whom. The sentences answer the first two, with observed and required values side by side. The table
 //! answers the third over the judged span, so its figures add up to the sentence's, except for silent callers.
 
@@ -14,10 +14,10 @@ use super::screen::{Ink, Screen};
 use super::table::{Cell, Column, Table};
 use super::text::{brief, count, state};
 
-/// Returns the cluster's opening and judgement as titled facts.
+/// Returns the cluster trip and the judgement as titled facts.
 pub(crate) fn facts(service: &Summary<'_>) -> Vec<(&'static str, String)> {
     let Some(cluster) = &service.status.cluster else { return Vec::new() };
-    let opening = cluster.opening.as_ref().map(|opening| ("trip", participation(opening)));
+    let trip = cluster.opening.as_ref().map(|trip| ("trip", participation(trip)));
     // The judgement is about a new trip, so it would mislead for a service that is down or overridden.
     let can_trip =
         matches!(service.status.state, State::Closed | State::Ramping) && service.open_elsewhere_ms().is_none();
@@ -30,10 +30,11 @@ pub(crate) fn facts(service: &Summary<'_>) -> Vec<(&'static str, String)> {
         };
         ("cluster", format!("{verdict}: {}", judgement(judged)))
     });
-    opening.into_iter().chain(judged).collect()
+    trip.into_iter().chain(judged).collect()
 }
 
-/// The evidence of a refusal by the cluster: whose it is, and what was judged. Nothing where the reason says it all.
+/// Describes the evidence for a rejection by the cluster: its source, and the judgement. Returns `None` for other
+/// rejections, whose reason says everything.
 pub(crate) fn of_rejection(rejection: &Rejection) -> Option<String> {
     let whose = match rejection.evidence {
         Evidence::Own | Evidence::Operator => return None,
@@ -45,13 +46,13 @@ pub(crate) fn of_rejection(rejection: &Rejection) -> Option<String> {
     Some(format!("{whose}{number}{judged}"))
 }
 
-/// A step in an opening, as it happens: `cluster trip 3 started: 27 of 40 calls failed in 256ms …`.
+/// Describes a step in a cluster trip: `cluster trip 3 started: 27 of 40 calls failed in 256ms …`.
 pub(crate) fn step(number: u64, step: &OpeningStep) -> String {
     let what = match step {
         OpeningStep::Entered { how, from, evidence, judged } => {
-            let hearsay = if *evidence == Evidence::Hearsay { " on peer reports" } else { "" };
+            let source = if *evidence == Evidence::Hearsay { " on peer reports" } else { "" };
             let from = from.map(|from| format!(", from trip {from}")).unwrap_or_default();
-            format!(" {}{hearsay}{from}: {}", entry(*how), judgement(judged))
+            format!(" {}{source}{from}: {}", entry(*how), judgement(judged))
         }
         OpeningStep::Capped { refused, used } => {
             format!(" not joined: {refused} of {used} services are already open on peer reports alone")
@@ -97,14 +98,14 @@ pub(crate) fn span_shown(service: &ServiceStatus) -> String {
     SPANS_MS.get(judged_span(service)).copied().map_or_else(String::new, span_text)
 }
 
-fn participation(opening: &OpeningStatus) -> String {
-    let phase = match opening.phase {
+fn participation(trip: &OpeningStatus) -> String {
+    let phase = match trip.phase {
         Phase::Open => "open",
         Phase::HalfOpen => "half-open",
         Phase::Closed => "closed",
     };
-    let since = brief(opening.since_ms);
-    format!("#{}, {phase} for {since}; cause: {}", opening.number, judgement(&opening.entered_by))
+    let since = brief(trip.since_ms);
+    format!("#{}, {phase} for {since}; cause: {}", trip.number, judgement(&trip.entered_by))
 }
 
 fn entry(how: Entry) -> &'static str {
@@ -135,8 +136,8 @@ fn judgement(judged: &JudgementStatus) -> String {
 
 /// The span that was judged. It is the longest where nothing was, and while hosts probe, because only that has probes.
 fn judged_span(service: &ServiceStatus) -> usize {
-    let own = service.cluster.as_ref().and_then(|cluster| cluster.opening.as_ref()).map(|opening| opening.phase);
-    let mut of_peers = service.peers.iter().filter_map(|peer| peer.opening).map(|opening| opening.phase);
+    let own = service.cluster.as_ref().and_then(|cluster| cluster.opening.as_ref()).map(|trip| trip.phase);
+    let mut of_peers = service.peers.iter().filter_map(|peer| peer.opening).map(|trip| trip.phase);
     if own.map_or_else(|| of_peers.any(|phase| phase == Phase::HalfOpen), |phase| phase == Phase::HalfOpen) {
         return SPANS_MS.len() - 1;
     }
@@ -149,10 +150,10 @@ fn span_text(ms: u64) -> String {
     if ms < 10_000 { format!("{ms}ms") } else { brief(ms) }
 }
 
-/// The state, and the number of the opening it is of.
+/// Shows a peer's state, with the number of its cluster trip, if any.
 fn peer_state(digest: &PeerDigest) -> Cell {
-    let Some(opening) = digest.opening else { return Cell::of_state(digest.state) };
-    Cell::of_state(digest.state).with_text(&format!("{} #{}", state(digest.state), opening.number))
+    let Some(trip) = digest.opening else { return Cell::of_state(digest.state) };
+    Cell::of_state(digest.state).with_text(&format!("{} #{}", state(digest.state), trip.number))
 }
 
 fn flags(flags: DigestFlags) -> Cell {

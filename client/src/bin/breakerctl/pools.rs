@@ -41,14 +41,14 @@ fn trouble(PoolSummary { pool, unreachable_ms, services, omitted, .. }: &PoolSum
 }
 
 fn service(PoolService { service, verdict, hosts, affected, lasted_ms }: &PoolService) -> String {
-    let place = match verdict {
+    let extent = match verdict {
         Verdict::Overridden => String::new(),
         _ => format!(" on {affected} of {}", plural(*hosts, "host")),
     };
     let since = lasted_ms.map(|ms| format!(" (began {} ago)", brief(ms))).unwrap_or_default();
     // A pool's summary has only the states of breakers, which do not show whether a service is degraded.
     let condition = if *verdict == Verdict::Degraded { "partly open," } else { verdict.as_str() };
-    format!("{service} is {condition}{place}{since}")
+    format!("{service} is {condition}{extent}{since}")
 }
 
 /// Most services named for one pool.

@@ -73,7 +73,7 @@ struct Row {
     /// The same without breakers, estimated. `None` after an overload, or if over a third of the rejections have no
     /// estimate. Up to that, they count as successes, as those of the ramp after an outage usually would be.
     well_without_ppm: Option<u32>,
-    /// Refused calls that would have failed, estimated.
+    /// Rejected calls that would have failed, estimated.
     spared: u64,
     /// Rejected calls without an estimate, which `spared` does not cover.
     unestimated: u64,

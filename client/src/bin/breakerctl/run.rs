@@ -1,6 +1,6 @@
 //! `run`: ask, run a command, report how it went by its exit status and the time it took.
 //!
-//! The command is the application here, so nothing the agent does keeps it from running except a refusal. It is never
+//! The command is the application here, so nothing the agent does keeps it from running except a rejection. It is never
 //! killed: a command that takes longer than the policy gives a call is reported as a timeout when it ends.
 //!
 //! Signals are forwarded to the command (see `signals`). A command that ends after a termination signal, from an outer

@@ -80,7 +80,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_ignored_is_read_from_the_mask() {
+    fn ignored_signals_are_read_from_the_mask() {
         let mask = ignored("Name:\tbreakerctl\nSigBlk:\t0000000000000002\nSigIgn:\t0000000000001001\nSigCgt:\t0\n");
         let found: Vec<Signal> = PASSED_ON.into_iter().filter(|signal| is_in(mask, *signal)).collect();
         assert_eq!(found, [Signal::HUP]);

@@ -25,11 +25,11 @@ pub(crate) fn render(seen: &StatusView, service: &ServiceStatus, peers: WithPeer
     let mut text = agent(seen, screen);
     text.push_str(&screen.sentence(&headline(&summary)));
     let unknown = summary.details.and_then(details::unknown).map(|unknown| ("unknown", unknown));
-    let says_more = |refusal: &&Rejection| {
-        plain_of(&refusal.service) != plain_of(&service.service) || Some(&refusal.reason) != service.reason.as_ref()
+    let says_more = |rejection: &&Rejection| {
+        plain_of(&rejection.service) != plain_of(&service.service) || Some(&rejection.reason) != service.reason.as_ref()
     };
-    let refusal = seen.status.refusal.as_ref().filter(says_more);
-    let rejected = refusal.map(|refusal| ("rejected", rejection_sentence(&service.service, refusal)));
+    let rejection = seen.status.refusal.as_ref().filter(says_more);
+    let rejected = rejection.map(|rejection| ("rejected", rejection_sentence(&service.service, rejection)));
     let enforcement = summary.enforcement().map(|enforcement| ("enforce", enforcement));
     let warning = seen.warning(&service.service).map(|warning| ("warning", warning));
     let latency = seen.latency(&service.service).and_then(|latency| latency.quantiles).map(latency);

@@ -156,7 +156,7 @@ impl Table {
     }
 
     fn layout(&self, screen: Screen) -> Layout {
-        let wanted: Vec<usize> = self.titles().enumerate().map(|(place, title)| self.widest(place, title)).collect();
+        let wanted: Vec<usize> = self.titles().enumerate().map(|(index, title)| self.widest(index, title)).collect();
         let (last, wanted) = wanted.split_last().expect("invariant: there is a last column");
         let least: Vec<usize> =
             wanted.iter().zip(&self.columns).map(|(wanted, column)| (*wanted).min(column.least)).collect();
@@ -179,8 +179,8 @@ impl Table {
         }
     }
 
-    fn widest(&self, place: usize, title: &str) -> usize {
-        self.rows.iter().map(|row| width(&row[place].text)).max().unwrap_or(0).max(width(title))
+    fn widest(&self, index: usize, title: &str) -> usize {
+        self.rows.iter().map(|row| width(&row[index].text)).max().unwrap_or(0).max(width(title))
     }
 
     /// All cells but the last, each followed by a gap.
@@ -215,8 +215,8 @@ impl Table {
         let indent = " ".repeat(taken(widths));
         let room = screen.room(taken(widths));
         let last = &row[row.len() - 1];
-        for (place, part) in limited(wrap(&last.text, room), room).into_iter().enumerate() {
-            if place > 0 {
+        for (index, part) in limited(wrap(&last.text, room), room).into_iter().enumerate() {
+            if index > 0 {
                 line.extend(["\n", &indent]);
             }
             line.push_str(&screen.paint(&part, last.ink));

@@ -40,7 +40,7 @@ pub(crate) fn rejected(service: &str, rejection: &Rejection, screen: Screen) -> 
     why + &evidence.map(|evidence| screen.fact("evidence", &evidence)).unwrap_or_default()
 }
 
-/// Which breaker refuses, why, and when to ask again.
+/// Says which breaker rejects the call, why, and when to retry.
 pub(crate) fn rejection_sentence(service: &str, rejection: &Rejection) -> String {
     let ancestor = if plain_of(&rejection.service) == plain_of(service) { "" } else { "parent " };
     let retry = rejection.retry_after_ms.map(|ms| format!("; retry after {}", brief(ms))).unwrap_or_default();

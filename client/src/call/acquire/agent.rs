@@ -141,7 +141,7 @@ async fn exchange_until_free<'s>(
         let left = deadline::remaining().map_or(left, |remaining| left.min(remaining));
         match &answer {
             _ if left.is_zero() => return answer,
-            Ok(Err(refused)) if refused.is_saturated() => {}
+            Ok(Err(rejected)) if rejected.is_saturated() => {}
             Err(why) if is_loss(why) && worker.is_some_and(|worker| worker.claim_slot().is_err()) => {}
             _ => return answer,
         }

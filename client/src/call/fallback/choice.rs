@@ -120,7 +120,7 @@ mod tests {
     }
 
     #[test]
-    fn who_answers_is_asked_first_and_of_those_the_fastest() {
+    fn fastest_healthy_service_is_tried_first() {
         let down = asked(|index, _| (index == 1, 10));
         assert!(down[1] > 450, "{down:?}");
         let slow = asked(|index, _| (true, [100, 100, 10][index]));
@@ -128,19 +128,19 @@ mod tests {
     }
 
     #[test]
-    fn who_fails_at_once_is_not_fast() {
-        let refuses = asked(|index, _| (index == 2, [0, 1, 20][index]));
-        assert!(refuses[2] > 400, "{refuses:?}");
+    fn quick_failures_do_not_rank_a_service_first() {
+        let failing = asked(|index, _| (index == 2, [0, 1, 20][index]));
+        assert!(failing[2] > 400, "{failing:?}");
     }
 
     #[test]
-    fn who_hung_once_is_as_fast_as_before_after_a_while() {
+    fn service_regains_its_rank_after_one_hang() {
         let hung = asked(|index, call| (true, if index == 0 && call == 100 { 5_000 } else { [10, 100, 100][index] }));
         assert!(hung[0] > 400, "{hung:?}");
     }
 
     #[test]
-    fn who_was_down_is_found_again_and_who_fails_now_is_left() {
+    fn ranking_moves_from_a_failing_to_a_recovered_service() {
         let turned = asked(|index, call| (index == usize::from(call >= 300), 10));
         assert!(turned[1] > 400, "{turned:?}");
     }

@@ -9,9 +9,11 @@ use crate::call::permit::{Delegate, HeldPermit};
 use crate::request::RequestScope;
 use crate::wire::CallReport;
 
-/// The guards around the running code. Guards in another task or thread share their permits only through this.
-/// Without it their calls count beside the outer guard, and recovery takes a few more requests. It also carries
-/// the [request scope](crate::request).
+/// A snapshot of the guards that enclose the running code, to pass to another task or thread.
+///
+/// A guard in another task or thread shares the enclosing guard's permit only through this value. Without it, the inner
+/// call is counted in addition to the outer one, and recovery takes a few more requests. It also carries the [request
+/// scope](crate::request).
 ///
 /// ```no_run
 /// # async fn charge() {}
@@ -28,7 +30,7 @@ pub struct EnclosingGuards {
 }
 
 impl EnclosingGuards {
-    /// Captures the guards that enclose the caller, and the probes that it holds.
+    /// Captures the guards that enclose the caller, and the permits for probes that the caller holds.
     pub fn current() -> Self {
         let scopes =
             STACK.with_borrow_mut(|stack| (0..stack.len()).filter_map(|index| inherit(stack, index)).collect());

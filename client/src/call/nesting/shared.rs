@@ -52,7 +52,7 @@ struct Sharing {
     is_lent: bool,
     /// Whether an agent's permit was returned unused, and none has replaced it yet.
     is_handing_over: bool,
-    /// Whether an inner guard failed or was refused, which explains a failure of the outer guard.
+    /// Whether an inner guard failed or was rejected, which explains a failure of the outer guard.
     has_inner_failure: bool,
     /// Whether a second attempt has reported the success that the outer guard sees.
     is_saved: bool,
@@ -87,7 +87,7 @@ pub(crate) enum Step {
     },
 }
 
-/// An inner guard's part in the outer guard's call. Dropping it without a report counts as a refusal.
+/// An inner guard's part in the outer guard's call. Dropping it without a report counts as a rejection.
 #[derive(Debug)]
 pub(crate) struct Loan {
     shared: Arc<SharedPermit>,
@@ -397,7 +397,7 @@ impl Delegate for Lender {
 }
 
 /// Returns whether a permit allows an inner call to `target`. After an earlier inner call, only a recovering service's
-/// permit does: a second one might be refused halfway through the outer call.
+/// permit does: a second one might be rejected halfway through the outer call.
 fn covers(permit: &Permit<'_>, earlier: Option<&CallReport>, target: &ServiceEntry) -> bool {
     let is_reusable = |earlier: &CallReport| {
         permit.is_from_agent()

@@ -29,7 +29,7 @@ mod tests {
     }
 
     #[test]
-    fn what_people_write_is_read() {
+    fn parse_accepts_common_durations_and_refuses_others() {
         for (text, seconds) in
             [("5m", 300), ("1m 30s", 90), ("90s", 90), (" 2h ", 7_200), ("2000ms", 2), ("1d", 86_400)]
         {

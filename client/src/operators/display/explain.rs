@@ -22,38 +22,38 @@ use crate::wire::{
 pub fn explain(
     service: &ServiceStatus,
     details: Option<&ServiceDetails>,
-    refusal: Option<&Rejection>,
+    rejection: Option<&Rejection>,
     events: &[RecordedEvent],
 ) -> Vec<String> {
     let summary = Summary { status: service, details, health: None, drill: None, passwd: "" };
     let health = summary.legacy_verdict(None).filter(|health| health.verdict != Verdict::Overridden);
-    Summary { health, ..summary }.explain(refusal, events, None)
+    Summary { health, ..summary }.explain(rejection, events, None)
 }
 
 impl Summary<'_> {
     /// Returns the sentences. The first five give the verdict, what happens to calls, why, until when, and what to do.
-    /// `events` are the service's recent events, oldest first; `refusal` is the rejection that a call would get now.
+    /// `events` are the service's recent events, oldest first; `rejection` is the rejection that a call would get now.
     #[must_use]
     pub fn explain(
         &self,
-        refusal: Option<&Rejection>,
+        rejection: Option<&Rejection>,
         events: &[RecordedEvent],
         cluster: Option<&ServiceView>,
     ) -> Vec<String> {
-        self.explain_with(&RateLimiting::default(), refusal, events, cluster)
+        self.explain_with(&RateLimiting::default(), rejection, events, cluster)
     }
 
     pub(crate) fn explain_with(
         &self,
         rate: &RateLimiting<'_>,
-        refusal: Option<&Rejection>,
+        rejection: Option<&Rejection>,
         events: &[RecordedEvent],
         cluster: Option<&ServiceView>,
     ) -> Vec<String> {
-        let refusal = refusal.filter(|refusal| refusal.reason.code != rate_limits::CODE);
+        let rejection = rejection.filter(|rejection| rejection.reason.code != rate_limits::CODE);
         let service = self.status;
         let is_unrestricted = service.state == State::Closed && service.operator.is_none() && !self.is_limited();
-        let allows_calls = is_unrestricted && refusal.is_none() && self.drill.is_none();
+        let allows_calls = is_unrestricted && rejection.is_none() && self.drill.is_none();
         let endpoint = cluster
             .filter(|_| allows_calls)
             .and_then(|view| view.instances.iter().find(|endpoint| may_reject(endpoint)));
@@ -64,7 +64,7 @@ impl Summary<'_> {
         let uses_digests = cluster.is_none_or(|view| view.summary.hosts == 0);
         let headline = self.headline().filter(|_| uses_digests || self.open_elsewhere_ms().is_none());
         let is_untripped = matches!(self.verdict(), Some(Verdict::Down | Verdict::Degraded)) && !is_open(service);
-        let ancestor = refusal.filter(|refusal| plain_of(&refusal.service) != plain_of(&service.service));
+        let ancestor = rejection.filter(|rejection| plain_of(&rejection.service) != plain_of(&service.service));
         let headline = headline.map(|headline| format!("{}: {headline}.", service.service));
         let on_cluster = cluster.filter(|view| view.summary.hosts > 0).map(|view| cluster_headline(&view.summary));
         let (first, on_host) = if on_cluster.is_some() { (on_cluster, headline) } else { (headline, None) };
@@ -79,12 +79,12 @@ impl Summary<'_> {
         let Outlook { until, action } = match (endpoint, peer) {
             (Some(endpoint), _) => Outlook::of_endpoint(&endpoint.service),
             (None, Some(node)) => Outlook::of_peer(&service.service, node),
-            (None, None) => Outlook::of(self, refusal, ancestor.is_some(), reduced.first()),
+            (None, None) => Outlook::of(self, rejection, ancestor.is_some(), reduced.first()),
         };
         let action =
             action.or_else(|| rate.rejecting.map(|_| "raise rate_limit, or let the callers `wait`".to_owned()));
         let of_calls = match (ancestor, endpoint) {
-            (Some(refusal), _) => rejected_by_parent(service, refusal),
+            (Some(rejection), _) => rejected_by_parent(service, rejection),
             (None, Some(endpoint)) => {
                 format!(
                     "The breaker of {} allows calls, but that of {} can reject them.",
@@ -94,7 +94,7 @@ impl Summary<'_> {
             (None, None) if peer.is_some() && self.open_elsewhere_ms().is_none() => {
                 format!("This host is not affected, and allows calls to {}.", service.service)
             }
-            (None, None) => calls(self, refusal, rate),
+            (None, None) => calls(self, rejection, rate),
         };
         // While the breaker restricts nothing, the worst endpoint or instance is the reason.
         let is_reason = is_unrestricted && (endpoint.is_some() || !reduced.is_empty());
@@ -169,7 +169,7 @@ fn is_open(service: &ServiceStatus) -> bool {
 }
 
 /// What happens to its calls.
-fn calls(summary: &Summary<'_>, refusal: Option<&Rejection>, rate: &RateLimiting<'_>) -> String {
+fn calls(summary: &Summary<'_>, rejection: Option<&Rejection>, rate: &RateLimiting<'_>) -> String {
     let ServiceStatus { service: name, state, recovery, .. } = summary.status;
     match (state, recovery) {
         (State::ForcedOpen, _) if summary.is_shadow() => format!("{name} is forced open, but its calls are allowed."),
@@ -189,7 +189,7 @@ fn calls(summary: &Summary<'_>, refusal: Option<&Rejection>, rate: &RateLimiting
         _ if summary.is_overdue() => {
             format!("Calls to {name} are limited until the overdue calls end or it answers again.")
         }
-        (State::Closed, _) if is_saturated(summary, refusal) => {
+        (State::Closed, _) if is_saturated(summary, rejection) => {
             format!("Calls to {name} beyond max_concurrent are rejected.")
         }
         (State::Closed, _) if summary.open_elsewhere_ms().is_some() => {
@@ -208,8 +208,13 @@ fn calls(summary: &Summary<'_>, refusal: Option<&Rejection>, rate: &RateLimiting
     }
 }
 
-fn rejected_by_parent(service: &ServiceStatus, refusal: &Rejection) -> String {
-    format!("Calls to {} are rejected by its parent {}: {}.", service.service, refusal.service, plain(&refusal.reason))
+fn rejected_by_parent(service: &ServiceStatus, rejection: &Rejection) -> String {
+    format!(
+        "Calls to {} are rejected by its parent {}: {}.",
+        service.service,
+        rejection.service,
+        plain(&rejection.reason)
+    )
 }
 
 /// What a fully enforced policy would have done.

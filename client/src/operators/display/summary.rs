@@ -150,7 +150,7 @@ impl<'a> Summary<'a> {
     /// Whether the breaker is open on peers' reports alone.
     #[must_use]
     pub fn is_on_peer_reports(&self) -> bool {
-        self.cluster_trip().is_some_and(|opening| opening.evidence == Evidence::Hearsay)
+        self.cluster_trip().is_some_and(|trip| trip.evidence == Evidence::Hearsay)
     }
 
     /// The code of the reason for the current state.
@@ -168,9 +168,9 @@ impl<'a> Summary<'a> {
         matches!(self.reason_code(), Some("calls_overdue" | "pool_full"))
     }
 
-    /// The cluster-wide opening that this host is in.
+    /// The cluster trip that this host takes part in.
     pub(super) fn cluster_trip(&self) -> Option<&'a OpeningStatus> {
-        self.status.cluster.as_ref()?.opening.as_ref().filter(|opening| opening.phase != Phase::Closed)
+        self.status.cluster.as_ref()?.opening.as_ref().filter(|trip| trip.phase != Phase::Closed)
     }
 
     /// The age of the last failure, if it came during the probes and none has succeeded since.

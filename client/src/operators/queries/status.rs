@@ -78,7 +78,7 @@ impl<S: Source> Queries<S> {
     pub async fn full_status_of(&self, service: &str, peers: WithPeers) -> Result<FullStatus, AskError> {
         let page = self.status_of(service, peers).await?;
         let refusal = match self.verdict(service).await? {
-            Verdict::Refused(refusal) => Some(refusal),
+            Verdict::Refused(rejection) => Some(rejection),
             Verdict::Allowed(_) => None,
         };
         let mut status = FullStatus { refusal, ..self.complete(page, Selection::One(service)).await? };

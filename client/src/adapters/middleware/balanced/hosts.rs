@@ -76,7 +76,7 @@ impl Hosts {
     }
 }
 
-/// Returns the place of the pool with the fewest calls. It removes those on the way that are retired.
+/// Returns the index of the pool with the fewest calls. Retired pools that it finds on the way are removed.
 fn least_busy(now: Instant, pools: &mut Vec<Arc<Pool>>, upstream: &mut Upstream) -> Option<usize> {
     loop {
         let (index, pool) = pools.iter().enumerate().min_by_key(|(_, pool)| calls(pool))?;

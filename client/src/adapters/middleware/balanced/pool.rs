@@ -93,7 +93,8 @@ impl Pool {
         is_redirected
     }
 
-    /// Notes a failure to connect. After a refusal, reqwest has tried all addresses, and the call stands only for the first.
+    /// Records a failure to connect. After a refused connection, reqwest has tried all addresses, but the call's own
+    /// report covers only the first.
     pub(super) fn record_error(&self, now: Instant, error: &reqwest::Error) {
         if error.is_connect() {
             let (destination, mut state) = (lock(&self.destination), lock(&self.state));
@@ -112,14 +113,14 @@ impl Pool {
         let (mut destination, mut state) = (lock(&self.destination), lock(&self.state));
         state.has_kept = Some(state.has_kept == Some(true) || !is_last(response.version(), response.headers()));
         if !state.addresses.contains(&remote) {
-            let Some(place) = state.order.iter().position(|address| *address == remote) else {
+            let Some(index) = state.order.iter().position(|address| *address == remote) else {
                 if state.order.is_empty() && self.url.domain().is_some() {
                     warn_only_retired();
                 }
                 drop((destination, state));
                 return self.only_address();
             };
-            destination.record_unreachable(now, &state.order[..place], remote.is_ipv4());
+            destination.record_unreachable(now, &state.order[..index], remote.is_ipv4());
             state.move_to(remote);
         }
         destination.is_ipv4 = Some(remote.is_ipv4());

@@ -153,7 +153,7 @@ fn the_help_names_the_status_of_every_exit() {
 }
 
 #[test]
-fn a_drill_takes_parts_with_their_sign_and_fails_all_calls_unless_they_take_longer() {
+fn drill_parses_percentages_and_fails_all_calls_unless_delayed() {
     let faults = |words: &str| match verb(words) {
         Verb::Drill(drill) => drill.faults(),
         other => panic!("{other:?}"),

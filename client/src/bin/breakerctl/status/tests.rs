@@ -105,7 +105,7 @@ const JUDGED: JudgementStatus = JudgementStatus {
     first_hand_good: false,
 };
 
-/// Refused by the cluster, which finds by now that it goes better.
+/// A service in a cluster trip, whose current judgement would no longer trip.
 fn in_cluster_trip(phase: Phase, evidence: Evidence) -> ServiceStatus {
     let ends_in_ms = (phase == Phase::Open).then_some(1_200);
     let opening = OpeningStatus { number: 3, phase, since_ms: 800, ends_in_ms, evidence, entered_by: JUDGED };
@@ -170,7 +170,7 @@ payments   open       60%  0.5%     20  12.5s  down for 17.5s; failure rate 60 %
 }
 
 #[test]
-fn what_peers_say_follows_the_table() {
+fn peer_reports_follow_the_table() {
     let text = render(&page(vec![failing()]), WithPeers::Yes, PLAIN);
     let expected = "
 payments on peers, last 65s:
@@ -208,7 +208,7 @@ web-2  -     half-open    150      90  400ms
 }
 
 #[test]
-fn the_cluster_s_place_comes_before_the_reason() {
+fn cluster_trip_state_precedes_the_reason() {
     let well =
         ServiceStatus { state: State::Closed, recovery: None, ..in_cluster_trip(Phase::Closed, Evidence::Cluster) };
     let open = in_cluster_trip(Phase::Open, Evidence::Hearsay);
@@ -230,10 +230,10 @@ payments  half-open     60%  0.5%     20      -  down for 800ms; 2 of 3 probes
 
 #[test]
 fn one_service_shows_the_evidence_and_who_gave_it_over_the_judged_span() {
-    let stay = PeerOpening { number: 3, phase: Phase::HalfOpen, since_ms: 100 };
+    let participation = PeerOpening { number: 3, phase: Phase::HalfOpen, since_ms: 100 };
     let all = DigestFlags { standing: true, sick: true, deaf: true, advisory: true, wanted: true };
-    let testifying = PeerDigest { opening: Some(stay), zone: Some("eu-1b".into()), ..peer("web-3", all) };
-    let peers = vec![peer("web-2", DigestFlags::default()), testifying];
+    let reporting = PeerDigest { opening: Some(participation), zone: Some("eu-1b".into()), ..peer("web-3", all) };
+    let peers = vec![peer("web-2", DigestFlags::default()), reporting];
     let service = ServiceStatus { peers, ..in_cluster_trip(Phase::Open, Evidence::Cluster) };
     let text = status_detail::render(&page(vec![]), &service, WithPeers::Yes, PLAIN);
     let head = "
@@ -288,10 +288,10 @@ pub(crate) fn known(service: &str) -> ServiceDetails {
 }
 
 #[test]
-fn a_table_marks_shadow_mode_and_what_refuses_above_and_notices_come_first() {
+fn table_marks_shadow_mode_and_rejecting_parents_after_notices() {
     let quiet = |service| ServiceStatus { peers: vec![], ..service };
-    let refusing = ServiceStatus { service: "shop".into(), reason: None, ..quiet(failing()) };
-    let mut seen = page(vec![well("a"), well("b"), refusing, well("shop/refunds")]);
+    let rejecting = ServiceStatus { service: "shop".into(), reason: None, ..quiet(failing()) };
+    let mut seen = page(vec![well("a"), well("b"), rejecting, well("shop/refunds")]);
     let notices = vec![Reason { code: "wrong_key".into(), text: "2 peers have another key".into() }];
     let services = vec![
         ServiceDetails { enforced_ppm: 0, ..known("a") },
@@ -312,7 +312,7 @@ b: the policy lists conect, but no such failure was reported; check the spelling
 ";
     let text = render(&seen, WithPeers::Yes, PLAIN);
     assert!(text.ends_with(expected), "{text}");
-    // An override applies to its own path, and shadow mode refuses nothing below it either.
+    // An override applies to its own path, and shadow mode rejects nothing below it either.
     seen.status.page.services[3].state = State::Disabled;
     assert!(!render(&seen, WithPeers::Yes, PLAIN).contains("parent shop"));
     seen.status.page.services[3].state = State::Closed;
@@ -321,7 +321,7 @@ b: the policy lists conect, but no such failure was reported; check the spelling
 }
 
 #[test]
-fn one_service_shows_how_its_calls_fail_and_who_refuses_them() {
+fn one_service_shows_failure_kinds_and_the_rejecting_parent() {
     let kind = |kind: &str, calls, counts| KindCount { kind: kind.into(), calls, last_ms: 300, counts };
     let details = ServiceDetails {
         known: Known::Unknown,
@@ -416,7 +416,7 @@ fn idle_host_lists_only_what_is_down_on_healthy_peers() {
 }
 
 #[test]
-fn what_is_wrong_with_the_agent_is_said_loudly() {
+fn agent_problems_are_highlighted() {
     let text = |change: fn(&mut AgentStatus)| {
         let mut page = page(vec![]);
         change(&mut page.status.page.agent);
@@ -529,7 +529,7 @@ proptest! {
 }
 
 #[test]
-fn proxies_are_named_by_what_they_do_and_those_that_do_not_obey_stand_out() {
+fn proxies_are_grouped_by_state_and_problems_stand_out() {
     let proxy = |node: &str, proxy, state| HostProxy { node: node.to_owned(), proxy, state };
     let obeying = (1..=5).map(|host| proxy(&format!("web-{host}"), ProxyKind::HaProxy, ProxyState::Obeys));
     let mut seen = page(Vec::new());

@@ -52,7 +52,7 @@ fn a_permit_is_printed_so_that_it_can_be_reported() {
 }
 
 #[test]
-fn a_refusal_says_who_why_and_until_when() {
+fn rejection_shows_the_breaker_reason_and_retry_time() {
     let own = "rejected: payments is open: failure rate 60 % >= 50 %; retry after 12.5s\n";
     assert_eq!(rejected("payments", &rejection("payments"), Screen::PIPE), own);
     let above = "rejected: parent payments is open: failure rate 60 % >= 50 %; retry after 12.5s\n";
@@ -62,7 +62,7 @@ fn a_refusal_says_who_why_and_until_when() {
 }
 
 #[test]
-fn a_refusal_by_the_cluster_shows_its_evidence() {
+fn rejection_by_the_cluster_shows_its_evidence() {
     let judged = JudgementStatus {
         trips: true,
         scope: Scope::All,
@@ -92,9 +92,9 @@ rejected: payments is open: failure rate 60 % >= 50 %; retry after 12.5s
     let expected = "breakers tripped on 9 of 20 hosts (threshold 6); 29 of 80 calls failed in 16.3s\n";
     let text = rejected("payments", &by_breakers, Screen::PIPE);
     assert!(text.ends_with(expected), "{text}");
-    let hearsay = Rejection { evidence: Evidence::Hearsay, ..by_cluster };
+    let on_peer_reports = Rejection { evidence: Evidence::Hearsay, ..by_cluster };
     let expected = "\n  evidence calls on other hosts, cluster trip 3: 61 of 80 calls";
-    assert!(rejected("payments", &hearsay, PLAIN).contains(expected));
+    assert!(rejected("payments", &on_peer_reports, PLAIN).contains(expected));
 }
 
 #[test]
@@ -153,7 +153,7 @@ fn an_event_is_one_line_and_one_flat_document() {
 }
 
 #[test]
-fn the_life_of_an_opening_is_told_in_the_words_of_status() {
+fn cluster_trip_steps_use_the_wording_of_status() {
     let judged = JudgementStatus {
         trips: true,
         scope: Scope::Zone,

@@ -21,7 +21,7 @@ impl Outlook {
 
     pub(super) fn of(
         summary: &Summary<'_>,
-        refusal: Option<&Rejection>,
+        rejection: Option<&Rejection>,
         is_by_parent: bool,
         reduced: Option<&ReducedInstance>,
     ) -> Self {
@@ -30,9 +30,9 @@ impl Outlook {
             "`breakerctl metrics-only {name} --for 10m` allows all calls, but slow ones can then take all workers"
         );
         let is_troubled = matches!(summary.verdict(), Some(Verdict::Down | Verdict::Degraded));
-        let (until, action) = match (refusal, summary.status.state, summary.reason_code()) {
-            (Some(refusal), ..) if is_by_parent => {
-                (Some("the parent allows calls"), format!("see `breakerctl explain {}`", quoted(&refusal.service)))
+        let (until, action) = match (rejection, summary.status.state, summary.reason_code()) {
+            (Some(rejection), ..) if is_by_parent => {
+                (Some("the parent allows calls"), format!("see `breakerctl explain {}`", quoted(&rejection.service)))
             }
             _ if summary.status.operator.is_some() => {
                 (None, format!("`breakerctl force-close {name}` ends the override; add --cluster for all hosts"))
@@ -55,7 +55,7 @@ impl Outlook {
                 (None, format!("repair the service, and traffic returns by itself; {allow_all}"))
             }
             (_, State::Ramping, _) => (None, format!("wait; `breakerctl force-close {name}` ends the ramp")),
-            _ if is_saturated(summary, refusal) => {
+            _ if is_saturated(summary, rejection) => {
                 (Some("fewer calls are in flight"), "raise max_concurrent, or let the callers `wait`".to_owned())
             }
             _ if is_troubled && reduced.is_none() => {
@@ -78,9 +78,10 @@ impl Outlook {
     }
 }
 
-pub(super) fn is_saturated(summary: &Summary<'_>, refusal: Option<&Rejection>) -> bool {
+pub(super) fn is_saturated(summary: &Summary<'_>, rejection: Option<&Rejection>) -> bool {
     let cause = summary.health.as_ref().and_then(|health| health.cause.as_deref());
-    refusal.is_some_and(|refusal| refusal.reason.code == "max_concurrent") || cause == Some("max_concurrent reached")
+    rejection.is_some_and(|rejection| rejection.reason.code == "max_concurrent")
+        || cause == Some("max_concurrent reached")
 }
 
 /// A name as one word of a shell command. Applications choose names, and operators paste these commands.

@@ -94,8 +94,8 @@ fn an_operator_is_named_with_what_ends_the_word() {
 }
 
 #[test]
-fn a_service_above_that_refuses_and_shadow_mode_are_said() {
-    let refusal = Rejection {
+fn explanation_names_a_rejecting_parent_and_shadow_mode() {
+    let rejection = Rejection {
         service: "shop".into(),
         state: State::Open,
         reason: reason("a probe failed"),
@@ -105,7 +105,7 @@ fn a_service_above_that_refuses_and_shadow_mode_are_said() {
         judged: None,
     };
     let closed = service(State::Closed, None);
-    let said = explain(&closed, None, Some(&refusal), &[]);
+    let said = explain(&closed, None, Some(&rejection), &[]);
     assert_eq!(said[0], "Calls to payments are rejected by its parent shop: a probe failed.");
     let shadow =
         explain(&ServiceStatus { would_refuse: 175, ..service(State::Open, None) }, Some(&details(0)), None, &[]);
@@ -115,7 +115,7 @@ fn a_service_above_that_refuses_and_shadow_mode_are_said() {
 }
 
 #[test]
-fn a_hang_is_answered_in_five_sentences_with_a_command_that_is_safe_to_paste() {
+fn hang_is_explained_in_five_sentences_with_a_quoted_command() {
     let reason = Some(Reason { code: "pool_full".into(), text: "slow calls hold 6 of 8 workers".into() });
     let hanging = ServiceStatus { service: "shop*db".into(), reason, ..service(State::Closed, None) };
     let answer = explain(&hanging, None, None, &[]).into_iter().take(5).collect::<String>();
