@@ -139,7 +139,7 @@ impl Engine {
                     WayIn::Adopted => &self.counters.openings_adopted,
                 };
                 counter.one();
-                tracing::info!(%service, number, from, ?how, on_peer_reports, "cluster trip entered");
+                tracing::info!(%service, number, from, ?how, on_hearsay = on_peer_reports, "cluster trip entered");
             }
             ClusterNotice::HalfOpen { number } => tracing::info!(%service, number, "cluster trip half-open"),
             ClusterNotice::Probe { number, probe } => {

@@ -16,7 +16,7 @@
 //! in each stage. The first delay undoes a little more than the last stage. From then on, each stage steers towards a
 //! target delay, which keeps the service busy. If more calls fail than the baseline explains, local ones included, each
 //! stage cuts the share by a fifth. With no call in flight the level grows, and no stage lasts longer than
-//! [`STAY_MAX`], whatever peers report. An `experiment` tests whether the cuts help. The ramp ends after [`FULL_FOR`]
+//! [`STAGE_MAX`], whatever peers report. An `experiment` tests whether the cuts help. The ramp ends after [`FULL_FOR`]
 //! at nearly full share, once the limit refuses nothing.
 //!
 //! The input is the last quarter of a second of calls, local and from ramping peers. So hosts rise together without
@@ -348,7 +348,7 @@ impl Ramp {
 
     /// Adjusts the level once per dwell. Without any outcome yet, it waits for the calls in flight.
     fn decide(&mut self, now: MonoTime, own: Delays, all: Delays, peer_ramps: &[PeerRamp]) -> Option<RampStep> {
-        let has_stayed = now.since(self.stage.since) >= STAY_MAX;
+        let has_stayed = now.since(self.stage.since) >= STAGE_MAX;
         // Under a small quota, most stages have no call, so that must not count as being idle.
         let is_idle = self.out.is_empty() && !(self.is_failing && self.may_be_quota());
         // The load of long calls builds up gradually at any share. Their limit in flight still waits for outcomes.
@@ -499,7 +499,7 @@ const SHARE_LEAST: Rate = Rate::percent(2);
 pub const DWELL: Duration = Duration::from_millis(300);
 
 /// The longest stage, so that peers with problems of their own cannot stall a ramp.
-pub const STAY_MAX: Duration = Duration::from_secs(10);
+pub const STAGE_MAX: Duration = Duration::from_secs(10);
 
 /// The breaker closes after this long at nearly full share.
 pub const FULL_FOR: Duration = Duration::from_secs(10);

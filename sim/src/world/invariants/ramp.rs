@@ -11,7 +11,7 @@ use std::time::Duration;
 use breaker_agent::core::breaker::notice::Notice;
 use breaker_agent::core::breaker::state::StateKind;
 use breaker_agent::core::policy::Rate;
-use breaker_agent::core::recovery::ramp::{BURST_MAX, DWELL, STAY_MAX, STEP_MAX};
+use breaker_agent::core::recovery::ramp::{BURST_MAX, DWELL, STAGE_MAX, STEP_MAX};
 
 use crate::world::HostChange;
 use crate::world::facts::{Facts, WorldEvent};
@@ -159,7 +159,7 @@ impl Invariant for GoesOn {
             // At full share, the limit on calls in flight stays for as long as an overload does.
             let ramps = ramps.filter(|(_, breaker)| breaker.share.is_some_and(|(share, _)| share < Rate::ALL));
             let mut stages = ramps.filter_map(|(path, breaker)| Some((path, breaker.share?.1)));
-            let is_late = |since: Duration| at.saturating_sub(since.max(life.since)) > STAY_MAX + LOOKING;
+            let is_late = |since: Duration| at.saturating_sub(since.max(life.since)) > STAGE_MAX + LOOKING;
             stages
                 .find(|(_, since)| life.is == HostStatus::Up && is_late(*since))
                 .map(|(path, since)| (host, path, since))

@@ -148,7 +148,7 @@ proptest! {
                     Some(RampStep::Done | RampStep::Needless { .. } | RampStep::Failed) => return Ok(()),
                     None => {}
                 }
-                let longest = STAY_MAX + DWELL;
+                let longest = STAGE_MAX + DWELL;
                 prop_assert!(ramp.share() == Rate::ALL || at(ms).since(at(since)) <= longest, "{} since {since}", ramp.share());
             }
         }
