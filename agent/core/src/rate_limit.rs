@@ -194,9 +194,9 @@ impl ShareReport {
         self.demand.iter().any(Option::is_some)
     }
 
-    /// The first class of waiting calls that needs more than the whole claim.
+    /// The first class that needs more than the whole claim.
     fn backlog(&self) -> Option<usize> {
-        (1..self.demand.len()).find(|class| self.demand[*class] > Some(self.claim))
+        (0..self.demand.len()).find(|class| self.demand[*class] > Some(self.claim))
     }
 }
 

@@ -93,9 +93,7 @@ impl Limiter {
         let (gap, burst) = (nanos(self.limit.gap()), nanos(self.burst()));
         let own = |class: WaitClass, needed| {
             let Some(Class { bucket, .. }) = self.classes[class as usize] else { return Duration::ZERO };
-            // A class without a share is about to get one.
-            let share = Some(bucket.share).filter(|share| share.ppm() > 0).unwrap_or(Rate::ALL);
-            bucket.shortfall(now, needed).saturating_mul(Rate::ALL.ppm()) / share.ppm()
+            bucket.shortfall(now, needed).saturating_mul(Rate::ALL.ppm()) / self.expected_share(class, bucket.share)
         };
         let cluster = |bucket: usize, needed| {
             if self.is_crowded_out { Duration::ZERO } else { self.cluster[bucket].shortfall(now, needed) }
@@ -110,7 +108,9 @@ impl Limiter {
             // A debt beyond the burst comes from calls without a permit. Those may have been made inside waiting calls,
             // so these help to repay it.
             let repayment = own(WaitClass::Immediate, -burst);
-            own(class, 0).max(cluster(1, nanos(self.turn))).max(discovery).max(repayment)
+            // Hosts whose calls once coincided would otherwise become ready together each time.
+            let share = self.classes[class as usize].map_or(Rate::default(), |own| own.bucket.share);
+            own(class, nanos(part_of(self.turn, share))).max(cluster(1, nanos(self.turn))).max(discovery).max(repayment)
         };
         (!delay.is_zero()).then(|| delay.min(self.limit.per))
     }
@@ -225,13 +225,29 @@ impl Limiter {
 
     pub(super) fn usage(&self, now: MonoTime) -> Usage {
         let own_calls = self.used(now);
-        let all_calls = self.peers.values().fold(own_calls, |calls, peer| calls.saturating_add(peer.report.used));
+        // The calls of a peer that has fallen silent leave the period one by one.
+        let recent = |peer: &Peer| {
+            let left = self.limit.per.saturating_sub(now.since(peer.heard_at).saturating_sub(REPORT_EVERY));
+            (u128::from(peer.report.used) * left.as_nanos() / self.limit.per.as_nanos()) as u64
+        };
+        let all_calls = self.peers.values().map(recent).fold(own_calls, u64::saturating_add);
         let hosts = self.peers.len() + usize::from(self.classes.iter().any(Option::is_some));
         Usage { share: self.share, own_calls, all_calls, hosts }
     }
 
     pub(super) fn callers(&self) -> impl Iterator<Item = &HostId> {
         self.peers.keys()
+    }
+
+    /// The share for a retry hint, in millionths. A refused class soon gets what is due to it, so a share that is still
+    /// rising must not lengthen the hint.
+    fn expected_share(&self, class: WaitClass, share: Rate) -> u32 {
+        let percent = match class {
+            _ if share.ppm() == 0 => 100,
+            WaitClass::Immediate => 80,
+            WaitClass::Brief | WaitClass::Job => 10,
+        };
+        share.ppm().max(Rate::percent(percent).ppm() / (self.peers.len() as u32 + 1))
     }
 
     fn burst(&self) -> Duration {

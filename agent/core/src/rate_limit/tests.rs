@@ -65,6 +65,49 @@ fn busy_host_gets_what_the_others_leave() {
 }
 
 #[test]
+fn busy_host_also_gets_the_tokens_that_quiet_hosts_leave_unused() {
+    let mut cluster = Cluster::new(3, 20, 1, 1);
+    [60.0, 2.0, 2.0].into_iter().enumerate().for_each(|(host, rate)| cluster.hosts[host].users = (rate, 1));
+    assert_near([allowed(&cluster.run(60.0), |_| true)], [1_170], 40);
+}
+
+#[test]
+fn retry_hint_of_a_new_caller_anticipates_its_share() {
+    for start in 0..20 {
+        let mut cluster = Cluster::new(3, 600, 60, start);
+        cluster.hosts[0].users = (40.0, 1);
+        cluster.run(3.0 + start as f64 * 0.005);
+        for _ in 0..100 {
+            for host in [1, 2] {
+                let hint = cluster.ask(host, Immediate).err().unwrap_or_default();
+                assert!(hint < Duration::from_secs(1), "{hint:?}");
+            }
+            cluster.run(0.005);
+        }
+    }
+}
+
+#[test]
+fn jobs_that_begin_together_spread_their_later_calls() {
+    let mut cluster = Cluster::new(3, 6, 60, 1);
+    cluster.hosts.iter_mut().for_each(|host| host.backlog = Some(Job));
+    cluster.run(60.0);
+    let calls = cluster.run(120.0);
+    assert_eq!(by_host(&calls), [4; 3]);
+    assert!(calls.windows(2).all(|pair| pair[1].at.since(pair[0].at) >= Duration::from_secs(5)), "{calls:?}");
+}
+
+#[test]
+fn calls_of_a_silent_host_leave_the_usage_after_one_period() {
+    let mut cluster = Cluster::new(2, 50, 5, 1);
+    cluster.start([1], Job);
+    cluster.run(10.0);
+    cluster.isolate(1);
+    cluster.run(6.0);
+    assert_eq!(cluster.hosts[0].limits.usage(cluster.now, &name()).all_calls, 0);
+}
+
+#[test]
 fn users_go_before_jobs_on_other_hosts() {
     let mut cluster = Cluster::new(3, 600, 60, 1);
     cluster.start(0..2, Job);
