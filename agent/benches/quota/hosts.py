@@ -76,7 +76,7 @@ class Site:
         for host in self._processes:
             options = ["--config=cluster.yaml", f"--node-id=h{host}", f"--gossip-listen={GATEWAY}{host}:7373"]
             self._spawn_on(host, f"agent-{host}", str(self._programs / "breakerd"), *options, f"--seed={GATEWAY}0:7373")
-        command = [self._programs / "breakerctl", f"--socket={self._folder}/h0.sock", "--format=json", "members"]
+        command = [f"{self._programs}/breakerctl", f"--socket={self._folder}/h0.sock", "--format=json", "members"]
         deadline = time.monotonic() + 60
         while subprocess.run(command, capture_output=True, check=False).stdout.count(b'"live"') < len(self._processes) - 1:
             if time.monotonic() > deadline:

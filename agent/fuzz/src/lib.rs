@@ -192,7 +192,10 @@ pub const NOW_MS: u64 = 1_798_229_900_000;
 /// The virtual time after each input: one turn of gossip.
 const STEP: Duration = Duration::from_millis(260);
 
-static CONFIG: LazyLock<Arc<Config>> = LazyLock::new(Arc::default);
+static CONFIG: LazyLock<Arc<Config>> = LazyLock::new(|| {
+    let text = "services: {limited: {circuit_breaker: {rate_limit: {calls: 600, per: 1m}}}}";
+    Arc::new(Config::load(text, "fuzz.yaml").unwrap())
+});
 
 static GOLDEN: LazyLock<Vec<u8>> = LazyLock::new(|| {
     let frames = include_str!("../../../client/tests/golden/requests.txt").lines();
