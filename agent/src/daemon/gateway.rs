@@ -1,4 +1,4 @@
-//! Starts a gateway's second gossip, with the gateways of all pools. It has its own socket, keys and counters.
+//! Starts a gateway's second gossip, with the gateways of all regions. It has its own socket, keys and counters.
 
 use std::sync::Arc;
 
@@ -33,7 +33,7 @@ impl FleetGossip {
         let node = format!("{pool}:{}", identity.node);
         let (published_to, published) = watch::channel(Published::default());
         let (questions_to, questions) = mpsc::channel(QUESTIONS_MAX);
-        let (mailbox, news) = mpsc::channel(NEWS_MAX);
+        let (mailbox, news) = mpsc::channel(FLEET_MAIL_MAX);
         let notices = Arc::new(Notices::silent());
         let outlets = GatewayOutlets {
             pool: pool.into(),
@@ -75,4 +75,4 @@ impl FleetGossip {
 }
 
 /// Most news on the way to the driver's mailbox: one report from every gateway.
-const NEWS_MAX: usize = 256;
+const FLEET_MAIL_MAX: usize = 256;

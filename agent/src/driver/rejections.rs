@@ -1,6 +1,7 @@
 //! The one path of a rejected call, whether the agent, a library, a proxy or a drill has rejected it.
 //!
-//! It finds the cause, and feeds the counters, the warnings and the recorder.
+//! It finds the cause, and feeds the counters, the warnings and the recorder. Rejections with one cause form a period,
+//! which the views show.
 
 mod cause;
 
@@ -75,12 +76,12 @@ impl Driver {
     }
 
     /// A service's latest periods for a cluster view. All hosts' reports share a budget, so only a few have a cause.
-    pub(super) fn reported_rejections(&self, service: &str) -> Vec<RejectionPeriod> {
-        let mut periods: Vec<_> = self.recorder.rejections().of(service).take(REPORTED_MAX).cloned().collect();
-        periods.iter_mut().skip(REPORTED_CAUSES).for_each(|period| period.cause = None);
+    pub(super) fn periods_for_host_report(&self, service: &str) -> Vec<RejectionPeriod> {
+        let mut periods: Vec<_> = self.recorder.rejections().of(service).take(REPORT_PERIODS_MAX).cloned().collect();
+        periods.iter_mut().skip(PERIODS_WITH_CAUSE_MAX).for_each(|period| period.cause = None);
         periods
     }
 }
 
-const REPORTED_MAX: usize = 32;
-const REPORTED_CAUSES: usize = 2;
+const REPORT_PERIODS_MAX: usize = 32;
+const PERIODS_WITH_CAUSE_MAX: usize = 2;

@@ -1,11 +1,11 @@
-//! The fabric that runs on the turmoil library: machines are turmoil's hosts, and datagrams cross its network.
+//! Simulates the machines and their network (a *fabric*) with the turmoil library. Machines are turmoil's hosts.
 //!
 //! turmoil only adds link delays. Loss, duplication and extra delay are applied earlier, because turmoil's own faults
 //! break links instead of dropping datagrams. Everything that turmoil would guess or take from the real world is set
 //! here: its seed, the initial wall clock, the run's length and the socket capacity.
 //!
-//! Each machine runs a relay beside its software, which carries datagrams between turmoil's sockets and the queues of
-//! the medium. All services share one machine: turmoil looks at every pair of machines in every step.
+//! Each machine runs a relay beside its software, which carries datagrams between turmoil's sockets and the simulator's
+//! own socket queues (the *medium*). All services share one machine: turmoil looks at every pair of machines in every step.
 
 use std::future::{Future, pending};
 use std::net::Ipv4Addr;
@@ -33,7 +33,7 @@ pub(super) fn simulation(seed: u64, link: Link, longest: Duration) -> turmoil::S
         .epoch(UNIX_EPOCH + EPOCH)
         .simulation_duration(longest)
         .tick_duration(STEP)
-        .udp_capacity(SOCKET_MAX)
+        .udp_capacity(QUEUED_DATAGRAMS_MAX)
         .min_message_latency(link.latency_min)
         .max_message_latency(link.latency_max)
         .build();
@@ -114,4 +114,4 @@ const EPOCH: Duration = Duration::from_secs(1_750_000_000);
 
 /// Datagrams that wait at a socket of turmoil's: those of one step, because relays empty them in each. The queues that
 /// stand for real ones are the medium's.
-const SOCKET_MAX: usize = 1 << 16;
+const QUEUED_DATAGRAMS_MAX: usize = 1 << 16;

@@ -33,14 +33,14 @@ use agreement::{Agreement, Rest};
 use alert::Alert;
 use false_opens::FalseOpens;
 use losses::Losses;
-use outage::Outage;
+use outage::Outages;
 use pings::Pings;
 use recovery::Recovery;
 use sides::Partitions;
 
 /// Notes what happens when, for the metrics.
 pub(super) struct MetricsCollector {
-    outage: Outage,
+    outage: Outages,
     alert: Alert,
     false_opens: FalseOpens,
     agreement: Agreement,
@@ -64,7 +64,7 @@ pub(super) struct Milestones<'a> {
 impl MetricsCollector {
     pub(super) fn new(faults: &[Fault], roster: &Roster) -> Self {
         Self {
-            outage: Outage::new(faults, roster),
+            outage: Outages::new(faults, roster),
             alert: Alert::default(),
             false_opens: FalseOpens::default(),
             agreement: Agreement::default(),
@@ -120,7 +120,7 @@ impl MetricsCollector {
         let measured = [
             ("doomed_calls", self.outage.doomed_calls(facts, at)),
             ("first_trip_ms", ms(self.outage.first_trip())),
-            ("all_protected_ms", ms(self.outage.all_protected(&facts.roster))),
+            ("all_protected_ms", ms(self.outage.time_to_protection(&facts.roster))),
             ("alert_p99_ms", ms(self.alert.p99())),
             ("false_opens", decides.then(|| self.false_opens.count(at))),
             ("converged_within_ms", ms(self.agreement.within().filter(|_| decides))),

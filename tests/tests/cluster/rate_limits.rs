@@ -15,7 +15,8 @@ fn run(agent: &Agent, namespace: &str, service: &str) -> i32 {
 
 fn reload(agent: &Agent, from: &str, to: &str) {
     let path = agent.plan().folder().join("config.yaml");
-    std::fs::write(&path, std::fs::read_to_string(&path).unwrap().replace(from, to)).unwrap();
+    let text = std::fs::read_to_string(&path).expect("the agent has a file");
+    std::fs::write(&path, text.replace(from, to)).expect("the file can be written");
     agent.ctl(&["reload"]).well();
 }
 

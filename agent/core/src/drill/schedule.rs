@@ -38,15 +38,15 @@ impl WeeklySchedule {
         self.checked_at = now;
         let service = services.find(|service| {
             is_due(now, drills, service)
-                && recent_calls(service).was_quiet()
+                && recent_calls(service).was_last_hour_quietest()
                 && is_carrier(1, service.as_str(), &host.settings.me, &host.participants(now, service))
         })?;
         Some(DrillRequest {
             service,
             fail_ppm: 1_000_000,
             delay: Duration::ZERO,
-            hosts_ppm: HOSTS_PPM,
-            lasting: LASTING,
+            hosts_ppm: DRILLED_HOSTS_PPM,
+            lasting: DRILL_DURATION,
         })
     }
 }
@@ -54,7 +54,7 @@ impl WeeklySchedule {
 impl RecentCalls {
     /// Whether the last full hour was the quietest of the day. Hours without calls are skipped, because a drill would
     /// test nothing in them.
-    fn was_quiet(&self) -> bool {
+    fn was_last_hour_quietest(&self) -> bool {
         let Some((last, earlier)) = self.hours.split_first() else { return false };
         *last > 0 && self.previous_day > 0 && earlier.iter().all(|calls| *calls == 0 || calls >= last)
     }
@@ -69,8 +69,8 @@ fn is_due(now: MonoTime, drills: &Drills, service: &ServiceName) -> bool {
 }
 
 /// A weekly drill fails all calls of a tenth of the hosts for half a minute.
-const HOSTS_PPM: u32 = 100_000;
-const LASTING: Duration = Duration::from_secs(30);
+const DRILLED_HOSTS_PPM: u32 = 100_000;
+const DRILL_DURATION: Duration = Duration::from_secs(30);
 
 /// How often to check whether a weekly drill is due.
 const CHECK_EVERY: Duration = Duration::from_secs(60);
@@ -83,11 +83,12 @@ mod tests {
 
     #[test]
     fn quiet_hour_needs_calls_a_previous_day_and_no_quieter_hour() {
-        let was_quiet = |hours: &[u64], previous_day| RecentCalls { hours: hours.to_vec(), previous_day }.was_quiet();
-        assert!(was_quiet(&[5, 0, 5, 90], 100));
-        assert!(!was_quiet(&[5, 4, 90], 100));
-        assert!(!was_quiet(&[0, 90], 100));
-        assert!(!was_quiet(&[5, 90], 0));
-        assert!(!was_quiet(&[], 100));
+        let was_last_hour_quietest =
+            |hours: &[u64], previous_day| RecentCalls { hours: hours.to_vec(), previous_day }.was_last_hour_quietest();
+        assert!(was_last_hour_quietest(&[5, 0, 5, 90], 100));
+        assert!(!was_last_hour_quietest(&[5, 4, 90], 100));
+        assert!(!was_last_hour_quietest(&[0, 90], 100));
+        assert!(!was_last_hour_quietest(&[5, 90], 0));
+        assert!(!was_last_hour_quietest(&[], 100));
     }
 }

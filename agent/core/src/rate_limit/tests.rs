@@ -233,7 +233,7 @@ fn calls_without_a_permit_are_repaid_by_all_classes() {
 fn unenforced_calls_count_as_use_but_not_as_debt() {
     let mut cluster = Cluster::new(1, 600, 60, 1);
     (0..100).for_each(|_| {
-        cluster.hosts[0].limits.record(cluster.now, &name(), cluster.limit, Immediate, CallEvent::Allowed)
+        cluster.hosts[0].limits.record(cluster.now, &name(), cluster.limit, Immediate, CallEvent::Allowed);
     });
     cluster.run(0.6);
     assert_eq!(cluster.hosts[0].limits.usage(cluster.now, &name()).own_calls, 100);

@@ -123,7 +123,7 @@ fn salvage(file: &Path, overrides: &Overrides) -> Result<Config, BoxError> {
     // If only the token file is at fault, the policy applies, and HTTP over TCP is read-only.
     let mut config = load_config(Some(file), overrides).or_else(|_| {
         let bytes = read_config_file(file).unwrap_or_default();
-        Config::salvage(&bytes, &file.display().to_string(), &start::with_host(overrides))
+        Config::salvage(&bytes, &file.display().to_string(), &start::with_default_node_id(overrides))
     })?;
     config.http.token = config.http.token_file.value.as_deref().and_then(|path| read_token(path).ok());
     Ok(config)
@@ -151,7 +151,7 @@ fn read_token(path: &Path) -> Result<Token, String> {
 
 /// Loads the configuration, with overrides from flags and the environment.
 fn load_config(file: Option<&Path>, overrides: &Overrides) -> Result<Config, BoxError> {
-    let overrides = start::with_host(overrides);
+    let overrides = start::with_default_node_id(overrides);
     Ok(match file {
         None => Config::default().apply(&overrides)?,
         Some(file) => Config::load_with(&read_config_file(file)?, &file.display().to_string(), &overrides)?,

@@ -1,4 +1,4 @@
-//! Daemon startup: accounts, sockets, keys, incarnation, runtime, signals, and the ready message.
+//! Daemon startup: logging, the sockets and their owners, keys, incarnation, runtime, signals, and the ready message.
 //!
 //! One thread runs everything, because the agent is a guest on the host. The steps are ordered so that a user's mistake
 //! is reported before anything is left behind on the host.
@@ -105,7 +105,7 @@ fn is_module(path: &str) -> bool {
 }
 
 /// Returns the overrides with the host name as the default node id.
-pub(crate) fn with_host(overrides: &Overrides) -> Overrides {
+pub(crate) fn with_default_node_id(overrides: &Overrides) -> Overrides {
     let mut overrides = overrides.clone();
     overrides.node_id.get_or_insert_with(|| Given { text: host_name(), by: GivenBy::Default });
     overrides
@@ -134,8 +134,8 @@ pub(crate) fn run(
             http.socket.iter_mut().chain([&mut listener]).for_each(UnixSocket::distrust_other_containers);
         }
         let proxies = optional("proxies", proxies::doors(&config.proxies), is_tolerant)?;
-        let gossip = optional("gossip", gossip_seam(&config, &path).await, is_tolerant)?;
-        let fleet = optional("fleet", fleet_seam(&config, &path).await, is_tolerant)?;
+        let gossip = optional("gossip", bind_gossip(&config, &path).await, is_tolerant)?;
+        let fleet = optional("fleet", bind_fleet(&config, &path).await, is_tolerant)?;
         let mut seed = [0; 32];
         SysRng.try_fill_bytes(&mut seed).map_err(|error| format!("cannot get random bytes (/dev/random): {error}"))?;
         let born_ms = clock::wall_ms();
@@ -250,7 +250,7 @@ fn access(config: &Config) -> Result<Access, String> {
     })
 }
 
-async fn gossip_seam(config: &Config, socket: &Path) -> Result<Option<GossipSeam>, Box<dyn Error>> {
+async fn bind_gossip(config: &Config, socket: &Path) -> Result<Option<GossipSeam>, Box<dyn Error>> {
     if !config.gossip.on.value {
         return Ok(None);
     }
@@ -266,7 +266,7 @@ async fn gossip_seam(config: &Config, socket: &Path) -> Result<Option<GossipSeam
     Ok(Some(seam(&config.gossip, datagrams, keys, socket, "peers")?))
 }
 
-async fn fleet_seam(config: &Config, socket: &Path) -> Result<Option<GossipSeam>, Box<dyn Error>> {
+async fn bind_fleet(config: &Config, socket: &Path) -> Result<Option<GossipSeam>, Box<dyn Error>> {
     let Some(FleetSettings { gossip, pool }) = &config.fleet else { return Ok(None) };
     let keys = gossip.keyring.value.as_deref().map(keyring).transpose()?.as_ref().map(Ring::of);
     let listen = gossip.listen.value;

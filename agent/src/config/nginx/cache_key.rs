@@ -47,7 +47,7 @@ pub(super) fn derive(server: &Server<'_>, location: Block<'_>, pass: &Pass<'_>) 
 /// Whether a location would use a key that is written into one that encloses it.
 pub(super) fn inherits_key(inner: Block<'_>, outer: Block<'_>) -> bool {
     let has_pass = |block: Block<'_>| !block.own("proxy_pass").is_empty();
-    let level = inner.level_of("proxy_cache_key");
+    let level = inner.defining_block("proxy_cache_key");
     has_pass(inner) && inner.enabled("proxy_cache").is_some() && level.is_none_or(|level| level.index < outer.index)
 }
 

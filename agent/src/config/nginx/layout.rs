@@ -72,7 +72,7 @@ impl Layout<'_> {
             // With X-Accel-Redirect, a request can end in any location.
             self.add_log(location, is_guarded);
             if (is_guarded || server.redirect_targets.contains(&location.index))
-                && let Some(level) = location.level_of("add_header").filter(|level| level.head.name != "http")
+                && let Some(level) = location.defining_block("add_header").filter(|level| level.head.name != "http")
             {
                 self.add(level, level.own("add_header").last(), vec![lines::RETRY_AFTER.to_owned()]);
             }
@@ -82,7 +82,7 @@ impl Layout<'_> {
 
     /// Adds the agent's log beside those that apply, because one in the location itself would replace them.
     fn add_log(&mut self, location: Block<'_>, is_guarded: bool) {
-        let Some(level) = location.level_of("access_log") else { return };
+        let Some(level) = location.defining_block("access_log") else { return };
         let line = vec![lines::access_log(self.socket)];
         if is_log_off(location) {
             if included_log_that_is_off(location).is_some() {

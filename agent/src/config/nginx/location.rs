@@ -120,7 +120,7 @@ fn check_branches(location: Block<'_>) -> Result<(), Note> {
 /// The agent learns of a call from the log of the location in which its request ends.
 fn check_logs(server: &Server<'_>, location: Block<'_>) -> Result<(), Note> {
     for block in std::iter::once(location).chain(server.error_pages(location)) {
-        if block.level_of("access_log").is_none() {
+        if block.defining_block("access_log").is_none() {
             return Err(block.head.note("the agent's log would replace nginx's built-in one; set access_log in http"));
         }
         if let Some(log) = included_log_that_is_off(block) {
@@ -186,8 +186,9 @@ fn mirrors(location: Block<'_>) -> Result<Vec<String>, Note> {
     if let Some(on) = location.own("mirror_request_body").first() {
         return Err(on.note("the guard's mirror would buffer each request body; remove this line"));
     }
-    let inherits =
-        |inner: &Block<'_>| inner.level_of("mirror_request_body").is_none_or(|level| level.index < location.index);
+    let inherits = |inner: &Block<'_>| {
+        inner.defining_block("mirror_request_body").is_none_or(|level| level.index < location.index)
+    };
     match location.subtree().filter(inherits).find_map(|inner| inner.enabled("mirror")) {
         Some(mirror) => {
             Err(mirror.note("this nested mirror would lose its body; put mirror_request_body on; beside it"))

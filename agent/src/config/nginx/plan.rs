@@ -67,7 +67,7 @@ impl<'a> Plan<'a> {
 
     /// Names the internal locations to which the agent's log cannot be added.
     fn unlogged(&self) -> Vec<Note> {
-        let is_unlogged = |location: &Block<'_>| match location.level_of("access_log") {
+        let is_unlogged = |location: &Block<'_>| match location.defining_block("access_log") {
             Some(level) if level.index == location.index => included_log_that_is_off(*location).is_some(),
             Some(_) => is_log_off(*location) && self.is_shared(*location) && !self.guards.contains_key(&location.index),
             None => true,

@@ -35,7 +35,7 @@ impl<'a> Server<'a> {
         let error_pages: BTreeMap<_, _> =
             targets("error_page").into_iter().map(|(uri, _, found)| (uri, found)).collect();
         let is_internal =
-            |block: &Block<'_>| block.level_of("internal").is_some() || block.head.first().starts_with('@');
+            |block: &Block<'_>| block.defining_block("internal").is_some() || block.head.first().starts_with('@');
         let redirect_targets = block.subtree().filter(is_internal).chain(error_pages.values().flatten().copied());
         let pages = |level: Block<'a>| {
             let found = level.own("error_page").iter().filter_map(|page| error_pages.get(page.last())).flatten();
@@ -57,7 +57,7 @@ impl<'a> Server<'a> {
 
     /// The locations that serve the error pages of `location`.
     pub(super) fn error_pages(&self, location: Block<'a>) -> impl Iterator<Item = Block<'a>> {
-        let pages = location.level_of("error_page").and_then(|level| self.pages.get(&level.index));
+        let pages = location.defining_block("error_page").and_then(|level| self.pages.get(&level.index));
         pages.into_iter().flat_map(BTreeMap::values).copied()
     }
 }

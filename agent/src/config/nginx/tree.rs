@@ -134,13 +134,13 @@ impl<'a> Block<'a> {
     }
 
     /// The nearest block that has this directive. nginx inherits nothing from those above it.
-    pub(super) fn level_of(self, name: &str) -> Option<Self> {
+    pub(super) fn defining_block(self, name: &str) -> Option<Self> {
         self.ancestry().find(|block| !block.own(name).is_empty())
     }
 
     /// The directives of this name that apply, whether own or inherited.
     pub(super) fn effective(self, name: &str) -> &'a [Entry<'a>] {
-        self.level_of(name).map_or(&[], |block| block.own(name))
+        self.defining_block(name).map_or(&[], |block| block.own(name))
     }
 
     /// The directive that applies, unless it says `off`.

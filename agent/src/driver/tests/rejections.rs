@@ -190,7 +190,7 @@ fn delay_drill(yaml: &str, report: impl Fn(u32) -> Option<PoolReport>) -> (Fixtu
         match (!is_rejected).then(|| fixture.acquire(&mut client, S)) {
             None => {}
             Some(Response::Delayed(wait)) => {
-                delayed.push((fixture.now + 10 * SECOND, wait.answer.unwrap().id.unwrap()))
+                delayed.push((fixture.now + 10 * SECOND, wait.answer.unwrap().id.unwrap()));
             }
             Some(Response::Rejected(rejection)) => codes.push(rejection.reason.code),
             Some(granted) => {

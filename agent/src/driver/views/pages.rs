@@ -155,7 +155,7 @@ impl Driver {
             caller_calls: caller_calls.into_iter().map(|(caller, calls)| (caller.to_owned(), calls)).collect(),
             latency: latency.buckets().map(|(took, calls)| (micros(took), calls)).collect(),
             workers: self.queries().workers(now, Some(view.name.as_str())),
-            rejections: self.reported_rejections(view.name.as_str()),
+            rejections: self.periods_for_host_report(view.name.as_str()),
             outlier_changes: self.recorder.events().outlier_changes(now, view.name.as_str()).take(EVENTS_MAX).collect(),
             states: self.states(now, view),
             callers: callers.map(|(caller, last)| (caller.to_owned(), millis(now.since(last)))).collect(),

@@ -328,7 +328,7 @@ impl<S: Stream> Conversation<S> {
         let mut next = Some(first);
         while let Some(batch) = next {
             for mut frame in batch {
-                names::shorten_response(&self.naming, &mut frame.response);
+                names::strip_namespace_of_response(&self.naming, &mut frame.response);
                 self.take_answer(&frame);
             }
             next = if self.outgoing.len() < WRITE_CHUNK { self.outbox.try_recv().ok() } else { None };

@@ -60,7 +60,7 @@ pub(super) async fn serve<S: Stream>(
         links.mailbox.send(Mail::Lines { connection, exchange }).await.ok()?;
         let mut outgoing = String::new();
         for mut reply in replied.await.ok()? {
-            names::shorten_line(naming, &mut reply);
+            names::strip_namespace_of_line(naming, &mut reply);
             line_codec::write(&reply, &mut outgoing);
         }
         send(&mut stream, outgoing.as_bytes(), &links).await?;

@@ -1,4 +1,4 @@
-//! Resolves the names in a connection's requests, so that the driver sees only full names.
+//! Adds a connection's namespace to the service names in its requests, so that the driver sees only full names.
 //!
 //! Decisions and rejections go back under the caller's own names. Everything that operators read keeps the full ones.
 
@@ -99,16 +99,16 @@ pub(super) fn resolved_command(naming: &Naming, mut command: Command) -> Command
     command
 }
 
-pub(super) fn shorten_response(naming: &Naming, response: &mut Response) {
+pub(super) fn strip_namespace_of_response(naming: &Naming, response: &mut Response) {
     if let Response::Rejected(rejection)
     | Response::Verdict(Verdict::Refused(rejection))
     | Response::Delayed(Delayed { answer: Err(rejection), .. }) = response
     {
-        shorten_rejection(naming, rejection);
+        strip_namespace_of_rejection(naming, rejection);
     }
 }
 
-pub(super) fn shorten_line(naming: &Naming, reply: &mut LineReply) {
+pub(super) fn strip_namespace_of_line(naming: &Naming, reply: &mut LineReply) {
     if let LineReply::Decision { service, .. } | LineReply::Fallback { service, .. } | LineReply::Forget { service } =
         reply
         && naming.has_namespace()
@@ -119,10 +119,10 @@ pub(super) fn shorten_line(naming: &Naming, reply: &mut LineReply) {
         *service = naming.shorten(service).to_owned();
     }
     if let LineReply::Decision { rejection, .. } | LineReply::Rejected { rejection, .. } = reply {
-        shorten_rejection(naming, rejection);
+        strip_namespace_of_rejection(naming, rejection);
     }
 }
 
-pub(super) fn shorten_rejection(naming: &Naming, Rejection { service, .. }: &mut Rejection) {
+pub(super) fn strip_namespace_of_rejection(naming: &Naming, Rejection { service, .. }: &mut Rejection) {
     service.drain(..service.len() - naming.shorten(service).len());
 }

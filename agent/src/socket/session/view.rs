@@ -40,7 +40,7 @@ async fn serve_command<S: Stream>(stream: S, request: &[u8], uid: Option<u32>, n
         Ok(Command::Explain { service }) => {
             let mut answer = commands.explain(service).await;
             if let Some(rejection) = answer.as_mut().ok().and_then(|explanation| explanation.status.refusal.as_mut()) {
-                names::shorten_rejection(naming, rejection);
+                names::strip_namespace_of_rejection(naming, rejection);
             }
             line(views, answer).await
         }

@@ -1,11 +1,11 @@
 //! Signals that are meant for the command of `run`.
 //!
-//! A signal from `timeout`, a service manager or a script is meant for the command. So signals are passed on, but for
+//! A signal from `timeout`, a service manager or a script is meant for the command. So signals are passed on, except
 //! those that were ignored when `breakerctl` started. `nohup` ignores SIGHUP, and shells ignore SIGINT and SIGQUIT for
 //! the background jobs of scripts; a handler of ours would undo that in the command, too.
 //!
-//! A terminal sends SIGINT and SIGQUIT to the command itself. They are not passed on where one is attached, since twice means
-//! "at once" to many.
+//! A terminal sends SIGINT and SIGQUIT to the command itself. They are not passed on where one is attached, because
+//! many programs take a second signal to mean "quit immediately".
 
 use std::io::IsTerminal;
 use std::task::Poll;
@@ -22,7 +22,7 @@ impl Signals {
     pub(crate) fn listen() -> std::io::Result<Self> {
         // Without it nothing is known to be ignored, and all are passed on.
         let ignored = std::fs::read_to_string("/proc/self/status").map_or(0, |status| ignored(&status));
-        let heard = PASSED_ON.into_iter().filter(|wanted| !is_in(ignored, *wanted));
+        let heard = PASSED_ON.into_iter().filter(|wanted| !mask_contains(ignored, *wanted));
         let listen = |wanted: Signal| Ok((wanted, signal(SignalKind::from_raw(wanted.as_raw()))?));
         heard.map(listen).collect::<std::io::Result<_>>().map(Self)
     }
@@ -68,7 +68,7 @@ fn ignored(status: &str) -> u64 {
     line.and_then(|mask| u64::from_str_radix(mask.trim(), 16).ok()).unwrap_or(0)
 }
 
-fn is_in(mask: u64, signal: Signal) -> bool {
+fn mask_contains(mask: u64, signal: Signal) -> bool {
     mask >> (signal.as_raw() - 1) & 1 == 1
 }
 
@@ -82,7 +82,7 @@ mod tests {
     #[test]
     fn ignored_signals_are_read_from_the_mask() {
         let mask = ignored("Name:\tbreakerctl\nSigBlk:\t0000000000000002\nSigIgn:\t0000000000001001\nSigCgt:\t0\n");
-        let found: Vec<Signal> = PASSED_ON.into_iter().filter(|signal| is_in(mask, *signal)).collect();
+        let found: Vec<Signal> = PASSED_ON.into_iter().filter(|signal| mask_contains(mask, *signal)).collect();
         assert_eq!(found, [Signal::HUP]);
         assert_eq!((ignored(""), ignored("SigIgn: no number")), (0, 0));
     }

@@ -1,8 +1,8 @@
-//! Measures outages: when one host noticed, when nearly all rejected calls, and how many calls failed.
+//! Measures outages: when one host noticed, when nearly all hosts were rejecting calls, and how many calls failed.
 //!
 //! A service that a partition hides is down for the hosts that are cut off. The metrics are those of the first
-//! `service_down`, or else of the first such partition. Services that go down in the same moment are one outage; it is
-//! over for the callers when they reject calls to the last of them. A caller counts as rejecting when its agent rejects
+//! `service_down`, or else of the first such partition. Services that go down in the same moment are one outage. The
+//! callers are protected once they reject calls to the last of them. A caller counts as rejecting when its agent rejects
 //! calls at any level of the path, or limits the service for overdue calls.
 
 use std::time::Duration;
@@ -15,7 +15,7 @@ use super::super::roster::{PathId, Roster};
 use super::{Part, nearly_all};
 
 /// The outages of a run.
-pub(super) struct Outage {
+pub(super) struct Outages {
     down: Vec<DownService>,
 }
 
@@ -34,9 +34,9 @@ pub(crate) struct DownService {
     pub(crate) protected: Option<Duration>,
 }
 
-impl Outage {
+impl Outages {
     pub(super) fn new(faults: &[Fault], roster: &Roster) -> Self {
-        let of_fault = |(index, fault): (usize, &Fault)| DownService::all(index, &fault.what, roster);
+        let of_fault = |(index, fault): (usize, &Fault)| DownService::caused_by(index, &fault.what, roster);
         let is_outage = |(_, fault): &(usize, &Fault)| matches!(fault.what, FaultKind::ServiceDown { .. });
         let (outages, others): (Vec<_>, Vec<_>) = faults.iter().enumerate().partition(is_outage);
         let cuts = others.into_iter().map(of_fault).filter(|down| !down.is_empty()).take(MEASURED_MAX);
@@ -57,7 +57,7 @@ impl Outage {
                     let Some((_, begun, ended)) = facts.truth.faults().nth(down.fault) else { continue };
                     down.begun = begun;
                     down.is_past = ended.and_then(|ended| facts.truth.next_fault_after(ended)).is_some();
-                    down.look(facts, at);
+                    down.update_milestones(facts, at);
                 }
             }
             WorldEvent::Notice { path, .. } | WorldEvent::Limited { path, .. } => {
@@ -65,9 +65,9 @@ impl Outage {
                 self.down
                     .iter_mut()
                     .filter(|down| of_path.contains(&down.service))
-                    .for_each(|down| down.look(facts, at));
+                    .for_each(|down| down.update_milestones(facts, at));
             }
-            WorldEvent::HostChange { .. } => self.down.iter_mut().for_each(|down| down.look(facts, at)),
+            WorldEvent::HostChange { .. } => self.down.iter_mut().for_each(|down| down.update_milestones(facts, at)),
             WorldEvent::Host { .. }
             | WorldEvent::Report { .. }
             | WorldEvent::Granted { .. }
@@ -92,7 +92,7 @@ impl Outage {
     }
 
     /// Returns the time until nearly all hosts rejected calls to the last of the services.
-    pub(super) fn all_protected(&self, roster: &Roster) -> Option<Duration> {
+    pub(super) fn time_to_protection(&self, roster: &Roster) -> Option<Duration> {
         let protected = |down: &DownService| down.protected.filter(|_| roster.is_enforced(down.service));
         let each = self.first().map(|down| Some(protected(down)?.saturating_sub(down.begun?)));
         each.collect::<Option<Vec<_>>>()?.into_iter().max()
@@ -106,7 +106,7 @@ impl Outage {
 
 impl DownService {
     /// Returns the services that a fault takes from their callers.
-    fn all(fault: usize, what: &FaultKind, roster: &Roster) -> Vec<Self> {
+    fn caused_by(fault: usize, what: &FaultKind, roster: &Roster) -> Vec<Self> {
         let of = |service: PathId| {
             let name = roster.name(service);
             let is_down = matches!(what, FaultKind::ServiceDown { service, .. } if service == name);
@@ -136,7 +136,7 @@ impl DownService {
         self.is_past || self.protected.is_some() && self.first_trip.is_some()
     }
 
-    fn look(&mut self, facts: &Facts, at: Duration) {
+    fn update_milestones(&mut self, facts: &Facts, at: Duration) {
         let Some(begun) = self.begun.filter(|_| !self.is_settled()) else { return };
         let live: Vec<usize> = self.hosts.iter().copied().filter(|host| facts.truth.is_live(*host)).collect();
         if live.iter().any(|host| facts.has_tripped(*host, self.service)) {
