@@ -176,7 +176,7 @@ impl Config {
         self.naming.within(stated.or(self.node.namespace.value.as_ref()))
     }
 
-    /// Whether any policy sets `max_concurrent`.
+    /// Whether any policy sets `max_concurrent` or `rate_limit`.
     pub fn has_caps(&self) -> bool {
         self.services.has_caps()
     }

@@ -90,7 +90,7 @@ impl Driver {
         Ok(Response::Done)
     }
 
-    /// Shows on the page whether the configuration limits calls in flight.
+    /// Shows on the page whether the configuration limits calls, so that clients await the answer to their first one.
     pub(super) fn write_caps(&mut self) {
         if let Some(page) = &mut self.engine.outlets.page {
             page.set_caps(self.engine.config.has_caps());

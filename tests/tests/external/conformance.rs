@@ -87,6 +87,7 @@ macro_rules! suite {
                 recovery::only_healthy_services_recover_on_one_agent,
                 recovery::only_healthy_services_recover_on_three_agents,
                 rate_limits::calls_beyond_the_rate_limit_are_rejected_with_a_hint,
+                rate_limits::parallel_first_calls_keep_to_the_rate_limit,
                 rate_limits::waiting_calls_keep_to_the_rate_limit,
                 rate_limits::nested_guards_are_charged_once_for_each_call,
                 retries::retries_obey_the_outcome_the_wait_and_the_budget,

@@ -265,7 +265,7 @@ impl Services {
     }
 
     pub(crate) fn has_caps(&self) -> bool {
-        self.any(|effective| effective.policy.max_concurrent.is_some())
+        self.any(|effective| effective.policy.max_concurrent.is_some() || effective.policy.rate_limit.is_some())
     }
 
     pub(crate) fn has_fallbacks(&self) -> bool {

@@ -42,6 +42,12 @@ services:
 }
 
 #[test]
+fn any_limit_makes_clients_await_their_first_answer() {
+    let has_caps = |value| load(&format!("services: {{api: {{circuit_breaker: {{rate_limit: {value}}}}}}}")).has_caps();
+    assert_eq!(["off", "{calls: 1, per: 1s}"].map(has_caps), [false, true]);
+}
+
+#[test]
 fn invalid_limit_names_its_cause() {
     for (value, expected) in [
         ("600/m", "a map such as {calls: 600, per: 1m} or off"),

@@ -25,6 +25,11 @@ pub(crate) fn calls_beyond_the_rate_limit_are_rejected_with_a_hint(language: Lan
     assert_eq!(application.status(&agent, "pay").state, State::Closed);
 }
 
+pub(crate) fn parallel_first_calls_keep_to_the_rate_limit(language: Language) {
+    let (_agent, mut application) = start(language, HOURLY);
+    assert_eq!(application.ask("burst pay 200"), "5");
+}
+
 pub(crate) fn waiting_calls_keep_to_the_rate_limit(language: Language) {
     let (agent, mut application) = start(language, "rate_limit: {calls: 20, per: 1s}");
     application.flush();
