@@ -9,6 +9,4 @@ callers:
   - {service: api, rate: 1/s, workers: 2, wait: 60s, timeout: 1s}
 faults:
   - {at: 30s, leave: 1}
-# Two calls that coincide with another's are missing from a later span. A round of all hosts takes 16 s, and a host that
-# lets others go first can miss one.
-expect: {rate_limit_peak: 1.4, rate_limit_trough: 60%, rate_limit_job_gap: 35s}
+expect: {rate_limit_peak: 1.4, rate_limit_trough: 80%, rate_limit_job_gap: 25s}
