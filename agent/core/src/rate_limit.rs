@@ -26,6 +26,8 @@ pub struct RateLimits {
     review_at: Option<MonoTime>,
     /// When a name last could not be added, because the table was full.
     full_at: Option<MonoTime>,
+    /// The names for which [`Self::is_exhausted`] has changed since it was last published.
+    pub changed: Vec<ServiceName>,
 }
 
 /// What a host tells its peers about one name.
@@ -89,8 +91,18 @@ pub enum CallEvent {
 
 impl RateLimits {
     /// Returns how long a call must wait, or `None` if it may go ahead.
-    pub fn delay(&self, now: MonoTime, service: &ServiceName, class: WaitClass) -> Option<Duration> {
-        self.limiters.get(service)?.delay(now, class, &self.membership)
+    pub fn delay(&self, now: MonoTime, service: &ServiceName, limit: RateLimit, class: WaitClass) -> Option<Duration> {
+        match self.limiters.get(service) {
+            Some(limiter) => limiter.delay(now, class, &self.membership),
+            None if self.limiters.len() < NAMES_MAX => Limiter::new(now, limit).delay(now, class, &self.membership),
+            None => None,
+        }
+    }
+
+    /// Whether calls without a wait would be rejected. It becomes true at once, but false only at a review, so that
+    /// clients get few updates.
+    pub fn is_exhausted(&self, service: &ServiceName) -> bool {
+        self.limiters.get(service).is_some_and(|limiter| limiter.is_exhausted)
     }
 
     pub fn record(
@@ -104,6 +116,9 @@ impl RateLimits {
         let membership = self.membership;
         if let Some(limiter) = self.limiter(now, service, limit) {
             limiter.record(now, class, event, &membership);
+            if !limiter.is_exhausted && limiter.update_exhaustion(now, &membership) {
+                self.changed.push(service.clone());
+            }
         }
     }
 
@@ -154,6 +169,9 @@ impl RateLimits {
                 report,
                 is_for_all,
             }));
+            if limiter.update_exhaustion(now, &self.membership) {
+                self.changed.push(service.clone());
+            }
             !limiter.is_unused()
         });
         self.review_at = (!self.limiters.is_empty()).then(|| now + limiter::REVIEW_EVERY);

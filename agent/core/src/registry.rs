@@ -35,7 +35,7 @@ use super::rate_limit::OutgoingReport;
 use super::reason::Reason;
 use super::services::SlotId;
 use super::services::inheritance::Inheritance;
-use super::services::permits::{Holder, PermitId, Permits};
+use super::services::permits::{Holder, PermitId, Permits, Unenforced};
 use super::services::users::Caller;
 use super::services::{Context, OpenEnds, Rejected, Services, Unserved};
 use super::time::MonoTime;
@@ -143,8 +143,8 @@ pub enum ReportFate {
 pub struct Reported {
     /// How many of them a breaker counted; `None` if the service is not tracked.
     pub counted: Option<u32>,
-    /// Whether a fully enforced policy would have rejected them.
-    pub is_unenforced: bool,
+    /// What would have rejected them under a fully enforced policy.
+    pub unenforced: Option<Unenforced>,
 }
 
 /// The permit was never issued, is already used, or has expired. Nothing has changed.
@@ -191,6 +191,9 @@ impl Registry {
     }
 
     pub fn effects(&mut self) -> &mut Effects {
+        while let Some(service) = self.services.rate_limits.changed.pop() {
+            self.effects.decided.extend(self.services.find(service.as_str()));
+        }
         &mut self.effects
     }
 

@@ -18,7 +18,7 @@ use crate::core::calls::answer_times::BURST;
 use crate::core::outcome::{Call, Outcome};
 use crate::core::reason::Reason;
 use crate::core::registry::{Answer, Ask, ReportFate, Reported};
-use crate::core::services::permits::{Holder, PermitId};
+use crate::core::services::permits::{Holder, PermitId, Unenforced};
 use crate::core::services::users::Caller;
 use crate::core::time::MonoTime;
 use crate::mail::{ConnectionId, HistoryKind, ReportedCalls};
@@ -30,7 +30,7 @@ use crate::workers::RefusedBy;
 #[derive(Clone, Copy)]
 enum Admitted {
     /// By a permit. `elapsed` is the time since its grant, as a drill has adjusted it.
-    Permitted { permit: PermitId, granted_at: MonoTime, elapsed: Duration, is_unenforced: bool },
+    Permitted { permit: PermitId, granted_at: MonoTime, elapsed: Duration, unenforced: Option<Unenforced> },
     /// By a client, before the state changed. `is_marked` means that the client has noticed the change.
     Late { is_marked: bool },
     /// By a client or a proxy, in the present state.
@@ -206,8 +206,7 @@ impl Driver {
         let drilled =
             self.drills.current_mut().map(|drill| drill.ended(&mut context, permit, service.as_str(), call, elapsed));
         let (call, elapsed) = drilled.as_ref().map_or((call, elapsed), |(call, elapsed)| (call, *elapsed));
-        let admitted =
-            Admitted::Permitted { permit, granted_at: held.since, elapsed, is_unenforced: held.is_unenforced };
+        let admitted = Admitted::Permitted { permit, granted_at: held.since, elapsed, unenforced: held.unenforced };
         self.record_outcome(now, asker, service.as_str(), call, 1, admitted)
     }
 
@@ -313,8 +312,8 @@ impl Driver {
         let reported = abandoned.as_ref().unwrap_or(&call);
         let (registry, mut context) = self.engine.context_for(now, asker.caller());
         let mut took = call.duration;
-        let (Reported { counted, is_unenforced }, straggling_since) = match admitted {
-            Admitted::Permitted { permit, granted_at, is_unenforced, .. } => {
+        let (Reported { counted, unenforced }, straggling_since) = match admitted {
+            Admitted::Permitted { permit, granted_at, unenforced, .. } => {
                 took.get_or_insert(elapsed);
                 let fate = registry.report(&mut context, permit, reported).map_err(|_expired| unknown_permit())?;
                 let (counted, since) = match fate {
@@ -322,7 +321,7 @@ impl Driver {
                     ReportFate::Dropped => (Some(0), Some(granted_at)),
                     ReportFate::Untracked => (None, None),
                 };
-                (Reported { counted, is_unenforced }, since)
+                (Reported { counted, unenforced }, since)
             }
             Admitted::Late { is_marked } => {
                 let since = is_marked.then(|| took.map_or(MonoTime::START, |took| now.before(took)));
@@ -337,7 +336,7 @@ impl Driver {
         }
         let began = straggling_since.unwrap_or(now.before(took.unwrap_or_default()));
         let (recorder, host) = self.recording(now);
-        recorder.record_outcome(host, EndedCalls { service, call: &call, calls, began, took, is_unenforced });
+        recorder.record_outcome(host, EndedCalls { service, call: &call, calls, began, took, unenforced });
         if abandoned.is_some()
             && call.outcome == Outcome::Cancelled
             && let Some(slot) = host.registry.services().find(service)

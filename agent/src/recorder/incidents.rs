@@ -9,6 +9,7 @@ use crate::core::drill::Drill;
 use crate::core::name::{HostId, ServiceName, levels};
 use crate::core::outage::{Failures, Finding, IncidentsOf};
 use crate::core::outcome::{Call, Outcome};
+use crate::core::services::permits::Unenforced;
 use crate::core::services::{Service, SlotId};
 use crate::core::time::MonoTime;
 use crate::history::incidents::{HostIncident, INCIDENTS_MAX};
@@ -21,18 +22,18 @@ pub(crate) struct EndedCalls<'a> {
     pub(crate) calls: u32,
     pub(crate) began: MonoTime,
     pub(crate) took: Option<Duration>,
-    /// Whether a fully enforced policy would have rejected them.
-    pub(crate) is_unenforced: bool,
+    /// What would have rejected them under a fully enforced policy.
+    pub(crate) unenforced: Option<Unenforced>,
 }
 
 impl Recorder {
     #[inline]
     pub(crate) fn record_outcome(&mut self, host: Host<'_>, ended: EndedCalls<'_>) {
-        let EndedCalls { service, call, calls, began, took, is_unenforced } = ended;
-        if is_unenforced {
+        let EndedCalls { service, call, calls, began, took, unenforced } = ended;
+        if let Some(cause) = unenforced {
             let mean = || self.failures.mean_duration(host.services().view(service)?);
             let took = took.or_else(mean).unwrap_or_default();
-            self.ledger.record_unenforced(host.services(), host.now, service, call, took, calls);
+            self.ledger.record_unenforced(host.services(), host.now, (service, cause), call, took, calls);
         }
         if Failures::is_error(call) {
             levels(service).for_each(|level| self.record_errors(host, level, call, began, calls));

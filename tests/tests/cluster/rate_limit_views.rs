@@ -50,6 +50,18 @@ fn all_hosts_show_the_limit_and_its_use() {
 }
 
 #[test]
+fn report_counts_what_shadow_mode_would_reject() {
+    let cluster = Cluster::start(1, &limit(50).replace("max_concurrent: 50", "enforce: 0%"));
+    let agent = &cluster.agents[0];
+    for _ in 0..12 {
+        agent.ctl(&["run", "api", "--", "true"]).well();
+    }
+    for words in [&["report"][..], &["report", "api"]] {
+        shows(agent, words, "enforcing would have rejected 7 calls");
+    }
+}
+
+#[test]
 fn hosts_with_different_limits_are_reported() {
     let first = member("a", None, &[], &limit(600)).start();
     let second = member("b", None, &[first.gossip_address()], &limit(60)).start();

@@ -8,7 +8,7 @@
 use std::time::Duration;
 
 use super::enforcement::STATE;
-use super::{LIMITS, state};
+use super::{LIMITS, rate, state};
 use crate::breaker::state::StateKind;
 use crate::name::ServiceName;
 use crate::policy::Rate;
@@ -119,7 +119,8 @@ impl Services {
             share,
             needs_permit,
             purpose,
-            may_retry: path.may_retry(self, now, Caller::Nobody),
+            // While retries are forbidden, a library does not ask for an inner call that it would make regardless.
+            may_retry: path.may_retry(self, now, Caller::Nobody) && !rate::is_exhausted(self, path),
             state: least.state,
             enforced,
             by: by.clone(),

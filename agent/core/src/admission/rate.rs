@@ -20,7 +20,7 @@ impl Limit for Rate {
     #[inline]
     fn check(&self, host: Host<'_>, request: &Request, _level: usize, service: &Service) -> Option<Refusal> {
         let limit = service.rate_limit().filter(|_| !request.source.is_proxied)?;
-        let delay = host.services.rate_limits.delay(request.now, &service.name, request.source.wait.class)?;
+        let delay = host.services.rate_limits.delay(request.now, &service.name, limit, request.source.wait.class)?;
         Some(Refusal { state: service.state(), reason: Reason::RateLimited(limit), retry_after: Some(delay) })
     }
 
@@ -40,6 +40,15 @@ impl Limit for Rate {
             services.rate_limits.record(request.now, &by.service, limit, request.source.wait.class, CallEvent::Refused);
         }
     }
+}
+
+/// Whether a limit on this path rejects calls without a wait.
+pub(super) fn is_exhausted(services: &Services, path: Path) -> bool {
+    path.slots()
+        .iter()
+        .map(|slot| services.at(*slot))
+        .enumerate()
+        .any(|(level, service)| services.rate_limits.is_exhausted(&service.name) && RATE.applies(services, path, level))
 }
 
 /// Records an event on every limited level of a path.

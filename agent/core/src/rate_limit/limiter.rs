@@ -34,10 +34,13 @@ pub(super) struct Limiter {
     cluster: [Bucket; 2],
     /// How far this host's waiting calls let those of other hosts go first.
     turn: Duration,
+    /// When this host last reported a call with a wait.
+    served_at: MonoTime,
     /// Whether the calls without a wait need more than they get.
     is_short: bool,
     /// Whether the peers keep leaving no room, as they do if they cannot hear each other. This host then ignores them.
     is_crowded_out: bool,
+    pub(super) is_exhausted: bool,
     used: Trailing<u64, { SLICES as usize + 1 }>,
     peers: BTreeMap<HostId, Peer>,
     /// The part of the limit that this host and the peers that it hears divide.
@@ -65,6 +68,8 @@ struct Peer {
     from: Reporter,
     report: ShareReport,
     heard_at: MonoTime,
+    /// When it last reported a call with a wait.
+    served_at: MonoTime,
 }
 
 impl Limiter {
@@ -72,10 +77,12 @@ impl Limiter {
         Self {
             limit,
             classes: [None; 3],
-            cluster: cluster_capacities(limit).map(|capacity| Bucket::new(now, Rate::ALL, capacity)),
+            cluster: cluster_buckets(now, limit),
             turn: Duration::ZERO,
+            served_at: MonoTime::START,
             is_short: false,
             is_crowded_out: false,
+            is_exhausted: false,
             used: Trailing::default(),
             peers: BTreeMap::new(),
             budget: Rate::default(),
@@ -104,7 +111,7 @@ impl Limiter {
             own(class, gap - burst).max(cluster(0, gap - bursts * burst))
         } else {
             let awaits_peers = class == WaitClass::Job && self.limit.scope == Scope::Cluster;
-            let discovery = if awaits_peers { membership.discovers_until.since(now) } else { Duration::ZERO };
+            let discovery = if awaits_peers { self.jobs_begin_at(now, membership).since(now) } else { Duration::ZERO };
             // A debt beyond the burst comes from calls without a permit. Those may have been made inside waiting calls,
             // so these help to repay it.
             let repayment = own(WaitClass::Immediate, -burst);
@@ -144,6 +151,12 @@ impl Limiter {
         *used = used.saturating_add_signed(made);
     }
 
+    /// Updates whether calls without a wait would be rejected. Returns whether that has changed.
+    pub(super) fn update_exhaustion(&mut self, now: MonoTime, membership: &Membership) -> bool {
+        let is_exhausted = self.delay(now, WaitClass::Immediate, membership).is_some();
+        std::mem::replace(&mut self.is_exhausted, is_exhausted) != is_exhausted
+    }
+
     pub(super) fn receive(&mut self, now: MonoTime, from: Reporter, report: ShareReport) {
         for (bucket, cost) in report.spent.into_iter().enumerate() {
             self.charge_cluster(now, bucket, cost);
@@ -160,7 +173,9 @@ impl Limiter {
                 // A new caller awaits this host's claim.
                 self.sent.1 = MonoTime::START;
             }
-            self.peers.insert(from.host.clone(), Peer { from, report, heard_at: now });
+            let earlier = self.peers.get(&from.host).map_or(MonoTime::START, |peer| peer.served_at);
+            let served_at = if report.spent[1] > 0 { now } else { earlier };
+            self.peers.insert(from.host.clone(), Peer { from, report, heard_at: now, served_at });
         }
     }
 
@@ -174,7 +189,7 @@ impl Limiter {
             return;
         }
         self.classes.iter_mut().flatten().for_each(|class| class.bucket.convert(now, before, limit));
-        self.cluster = cluster_capacities(limit).map(|capacity| Bucket::new(now, Rate::ALL, capacity));
+        self.cluster = cluster_buckets(now, limit);
         if before.per != limit.per {
             self.used = Trailing::default();
         }
@@ -191,8 +206,7 @@ impl Limiter {
         me: &HostId,
         membership: &Membership,
     ) -> Option<(ShareReport, bool)> {
-        let interval = REVIEW_EVERY.max(REVIEW_PER_PEER * self.peers.len() as u32);
-        let elapsed = now.since(self.reviewed_at);
+        let (interval, elapsed) = (self.review_interval(), now.since(self.reviewed_at));
         if elapsed < interval && self.report.is_active() {
             return None;
         }
@@ -208,6 +222,9 @@ impl Limiter {
         let spare = self.divide_spare(now, interval);
         self.refill(now, parts);
         self.is_short = demand[0] > Some(parts[0]);
+        if self.report.spent[1] > 0 {
+            self.served_at = now;
+        }
         self.turn = self.turn_of(me);
         self.report = ShareReport { claim, demand, spare, used: self.used(now), ..self.report };
         let is_for_all = self.announcements > 0;
@@ -248,6 +265,10 @@ impl Limiter {
             WaitClass::Brief | WaitClass::Job => 10,
         };
         share.ppm().max(Rate::percent(percent).ppm() / (self.peers.len() as u32 + 1))
+    }
+
+    fn review_interval(&self) -> Duration {
+        REVIEW_EVERY.max(REVIEW_PER_PEER * self.peers.len() as u32)
     }
 
     fn burst(&self) -> Duration {
@@ -332,10 +353,23 @@ impl Limiter {
         }
     }
 
-    /// Hosts whose calls wait become ready at different moments, so that each can hear of the previous one's call.
+    /// Jobs often start together on all hosts, so each first waits to hear of the others, and then for its turn.
+    fn jobs_begin_at(&self, now: MonoTime, membership: &Membership) -> MonoTime {
+        let since = if self.classes.iter().any(Option::is_some) { self.active_since } else { now };
+        let has_met_peers = since + if membership.has_peers { 2 * self.review_interval() } else { Duration::ZERO };
+        has_met_peers.max(membership.discovers_until) + self.turn
+    }
+
+    /// Hosts whose calls wait become ready at different moments, so that each can hear of the previous one's call. The
+    /// one that was served longest ago goes first. Hosts may disagree on the order of close calls, so the id decides
+    /// between those.
     fn turn_of(&self, me: &HostId) -> Duration {
         let waiting = || self.peers.iter().filter(|(_, peer)| peer.report.demand[1..].iter().any(Option::is_some));
-        let before = waiting().filter(|(host, _)| *host < me).count();
+        let goes_first = |(host, peer): &(&HostId, &Peer)| {
+            let apart = self.served_at.since(peer.served_at).max(peer.served_at.since(self.served_at));
+            if apart <= REVIEW_EVERY / 2 { *host < me } else { peer.served_at < self.served_at }
+        };
+        let before = waiting().filter(goes_first).count();
         turns(self.limit) * before as u32 / (waiting().count() as u32 + 1)
     }
 
@@ -365,10 +399,12 @@ fn silent_after(interval: Duration) -> Duration {
     3 * interval.max(REPORT_EVERY)
 }
 
-/// The capacities of the cluster's two buckets. That of waiting calls is large enough that a call which leaves its turn
-/// to another host loses no token.
-fn cluster_capacities(limit: RateLimit) -> [Duration; 2] {
-    [Duration::ZERO, SAVED + turns(limit)]
+/// The cluster's two buckets. That of waiting calls is large enough that a call which leaves its turn to another host
+/// loses no token. It starts with less, so that the first calls are spaced like later ones.
+fn cluster_buckets(now: MonoTime, limit: RateLimit) -> [Bucket; 2] {
+    let mut buckets = [Duration::ZERO; 2].map(|capacity| Bucket::new(now, Rate::ALL, capacity));
+    buckets[1].resize(now, Rate::ALL, SAVED + turns(limit));
+    buckets
 }
 
 /// The time over which the hosts' turns are spread.

@@ -176,11 +176,22 @@ fn use_follows_a_change_of_demand_within_a_second() {
 
 #[test]
 fn more_hosts_than_calls_take_turns() {
-    let mut cluster = Cluster::new(8, 4, 10, 1);
-    cluster.start(0..8, Job);
-    let calls = cluster.run(100.0);
-    assert!(cluster.peak(&calls) <= 6, "{}", cluster.peak(&calls));
-    assert_near(by_host(&calls), [5; 8], 1);
+    for seed in 0..4 {
+        let mut cluster = Cluster::new(8, 4, 10, seed);
+        cluster.start(0..8, Job);
+        let calls = cluster.run(59.0);
+        assert!(cluster.peak(&calls) <= 5, "{seed}: {}", cluster.peak(&calls));
+        assert_eq!(calls.chunks(8).map(by_host).collect::<Vec<_>>(), [[1; 8]; 3], "{seed}");
+    }
+}
+
+#[test]
+fn first_call_of_a_job_waits_to_hear_of_the_peers() {
+    let mut cluster = Cluster::new(2, 60, 60, 1);
+    assert_eq!(cluster.ask(0, Job), Err(Duration::from_millis(200)));
+    cluster.run(0.2);
+    assert_eq!(cluster.ask(0, Job), Ok(()));
+    assert_eq!(Cluster::new(1, 60, 60, 1).ask(0, Job), Ok(()));
 }
 
 #[test]
@@ -275,7 +286,7 @@ fn names_beyond_the_table_are_not_limited() {
         assert_eq!(limits.full_at(), None);
         let name = ServiceName::parse(&format!("api{number}")).unwrap();
         limits.record(MonoTime::START, &name, limit, Immediate, CallEvent::Allowed);
-        assert_eq!(limits.delay(MonoTime::START, &name, Immediate).is_some(), number < NAMES_MAX);
+        assert_eq!(limits.delay(MonoTime::START, &name, limit, Immediate).is_some(), number < NAMES_MAX);
     }
     assert_eq!(limits.full_at(), Some(MonoTime::START));
 }

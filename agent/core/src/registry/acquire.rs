@@ -13,7 +13,7 @@ use crate::outcome::{Call, Outcome};
 use crate::policy::{PolicyResolver, Rate, Recovery};
 use crate::recovery::ramp::{CallLimits, Ramp};
 use crate::services::SlotId;
-use crate::services::permits::{Permit, PermitId};
+use crate::services::permits::{Permit, PermitId, Unenforced};
 use crate::services::users::Caller;
 use crate::services::{Context, Rejected, Unserved};
 use crate::time::MonoTime;
@@ -275,7 +275,10 @@ impl Registry {
         }
         let slot = path.slots()[0];
         let would_reject = how == Admission::WouldReject;
-        let is_unenforced = would_reject && (refusing.contains(&true) || !self.is_only_rate_limited(path));
+        let unenforced = would_reject.then(|| {
+            let is_restricted = refusing.contains(&true) || !self.is_only_rate_limited(path);
+            if is_restricted { Unenforced::Restriction } else { Unenforced::RateLimit }
+        });
         self.update_backlogs(context.now, path, context.caller, |backlog, child, _| {
             backlog.record_source(context.now, ask.source);
             backlog.begin(context.now, 1, child);
@@ -299,7 +302,7 @@ impl Registry {
             service: slot,
             grants,
             is_probe,
-            is_unenforced,
+            unenforced,
             is_in_flight: true,
             class: ask.source.wait.class,
         });

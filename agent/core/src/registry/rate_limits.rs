@@ -53,7 +53,7 @@ impl Registry {
         }
     }
 
-    /// Whether no other limit can have refused a call. In shadow mode, such a call is no part of an incident.
+    /// Whether no other limit can have refused a call.
     pub(super) fn is_only_rate_limited(&self, path: Path) -> bool {
         let levels = || path.slots().iter().map(|slot| self.services.at(*slot));
         levels().any(|service| service.rate_limit().is_some())

@@ -15,7 +15,7 @@ use crate::digest::Urgency;
 use crate::outcome::{Call, Outcome, Sequence};
 use crate::policy::Policy;
 use crate::services::SlotId;
-use crate::services::permits::{Holder, Permit, PermitId};
+use crate::services::permits::{Holder, Permit, PermitId, Unenforced};
 use crate::services::users::Caller;
 use crate::services::{Context, Path, Unserved};
 use crate::time::MonoTime;
@@ -99,7 +99,7 @@ impl Registry {
         self.register_user(context, path);
         self.note_end(context, path, &call, calls);
         self.end_unpermitted(context, path, &call, calls);
-        let is_unenforced = self.note_unenforced(context.now, path, &call, calls);
+        let unenforced = self.note_unenforced(context.now, path, &call, calls);
         let began = context.now.before(call.duration.unwrap_or_default());
         let of_hang = Discount::of_hang(&self.services, context.now, context.caller, path, &call, began);
         let service = self.services.at_mut(slot);
@@ -128,17 +128,17 @@ impl Registry {
             left -= u32::from(some);
         }
         self.services.touch(slot);
-        Ok(Reported { counted: Some(counted), is_unenforced })
+        Ok(Reported { counted: Some(counted), unenforced })
     }
 
     /// Records calls that the page allowed in an earlier state. They count in the totals, but in no breaker's window.
     pub fn report_late(&mut self, context: &mut Context<'_>, name: &str, call: &Call, calls: u32) -> Reported {
         self.advance(context);
         let now = context.now;
-        let Some(slot) = self.services.find(name) else { return Reported { counted: Some(0), is_unenforced: false } };
+        let Some(slot) = self.services.find(name) else { return Reported { counted: Some(0), unenforced: None } };
         let path = self.services.path(slot);
         self.charge_unpermitted(now, path, call, calls);
-        let is_unenforced = self.note_unenforced(now, path, call, calls);
+        let unenforced = self.note_unenforced(now, path, call, calls);
         self.end_unpermitted(context, path, call, calls);
         self.count_ended(context.now, path, call, calls);
         for (level, slot) in path.slots().iter().enumerate() {
@@ -152,7 +152,7 @@ impl Registry {
             }
         }
         self.services.touch(slot);
-        Reported { counted: Some(0), is_unenforced }
+        Reported { counted: Some(0), unenforced }
     }
 
     /// Takes back the permit of a call that a drill rejects, and counts the call as rejected.
@@ -287,12 +287,12 @@ impl Registry {
     /// Counts calls without a permit that a fully enforced policy would have rejected. The page or a proxy allowed
     /// them, so their report is the first that the agent knows of them.
     #[inline]
-    fn note_unenforced(&mut self, now: MonoTime, path: Path, call: &Call, calls: u32) -> bool {
+    fn note_unenforced(&mut self, now: MonoTime, path: Path, call: &Call, calls: u32) -> Option<Unenforced> {
         let is_unenforced = calls > 0 && state::was_unenforced(&self.services, path, now, call);
         if is_unenforced {
             self.services.at_mut(path.slots()[0]).totals.would_reject += u64::from(calls);
         }
-        is_unenforced
+        is_unenforced.then_some(Unenforced::Restriction)
     }
 
     fn settle_permit(

@@ -46,11 +46,20 @@ pub struct Permit {
     pub grants: [Grant; SEGMENTS_MAX],
     /// Whether the permit is a probe. When its lease ends, it counts as failed, or makes room for another probe.
     pub is_probe: bool,
-    /// Whether a fully enforced policy would have rejected the call.
-    pub is_unenforced: bool,
+    /// What would have rejected the call under a fully enforced policy.
+    pub unenforced: Option<Unenforced>,
     /// Whether its call counts as in flight. One that a drill delays does not.
     pub is_in_flight: bool,
     pub class: WaitClass,
+}
+
+/// The cause of a refusal that was not enforced.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Unenforced {
+    /// The breaker, or a limit on calls in flight.
+    Restriction,
+    /// Only a rate limit. That says nothing about the service's health, so the call is no part of an incident.
+    RateLimit,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]

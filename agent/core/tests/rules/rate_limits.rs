@@ -76,6 +76,20 @@ fn calls_without_a_permit_are_charged() {
 }
 
 #[test]
+fn outlook_forbids_retries_while_an_enforced_limit_is_exhausted() {
+    for enforce in [0, 100] {
+        let mut fixture = Fixture::new(Policy { enforce: Rate::percent(enforce), ..limited(1) });
+        let may_retry =
+            |fixture: &Fixture| fixture.registry.services().outlook_of(fixture.now, "payments/a").unwrap().may_retry;
+        allowed(&mut fixture, "payments/a", 4);
+        assert!(may_retry(&fixture));
+        allowed(&mut fixture, S, 1);
+        assert_eq!(may_retry(&fixture), enforce == 0);
+        assert!(may_retry(fixture.wait_ms(100).advance().wait_ms(1_000).advance()));
+    }
+}
+
+#[test]
 fn shadow_mode_marks_the_calls_that_it_would_reject() {
     let mut fixture = Fixture::new(Policy { enforce: Rate::percent(0), ..limited(1) });
     for (at_ms, expected) in [(0, 5), (1_000, 1), (3_000, 2)] {

@@ -38,7 +38,7 @@ fn rejections_leave_the_service_healthy() {
         let measures = fixture.driver.queries().measures(fixture.now, None).services.remove(0);
         assert_eq!((measures.rate_limited, measures.limit, measures.warning), (Some(status.rejected), None, None));
         let stats = measures.outage_stats;
-        assert_eq!((stats.rejected, stats.unenforced, stats.prevented_ppm), ([0; 4], 0, 0), "{keys}");
+        assert_eq!((stats.rejected, stats.unenforced, stats.prevented_ppm), ([0; 4], status.would_refuse, 0), "{keys}");
         assert!(fixture.driver.recorder.ledger().latest(&measures.service).is_none(), "{keys}");
     }
 }

@@ -44,7 +44,7 @@ pub(crate) fn nested_guards_are_charged_once_for_each_call(language: Language) {
     for (steps, calls) in
         [("guard:pay:0 guard:pay:0", 1), ("guard:pay:0 guard:pay/a:0", 1), ("guard:pay:0 repeat:ok guard:pay:0", 2)]
     {
-        let (_agent, mut application) = start(language, HOURLY);
+        let (agent, mut application) = start(language, HOURLY);
         application.flush();
         // The guards begin with room for one call.
         for _ in 0..4 {
@@ -56,6 +56,7 @@ pub(crate) fn nested_guards_are_charged_once_for_each_call(language: Language) {
         let progress = application.until_ended(1);
         assert_eq!((progress.sent, progress.count("ok")), (calls, 1), "{steps}: {progress:?}");
         application.flush();
+        assert_eq!(application.status(&agent, "pay").rejected, 0, "{steps}");
         let (retry_ms, _) = rejection(&application.call("pay", "ok"));
         assert_eq!(retry_ms.div_ceil(72_000), calls as u64, "{steps}");
     }

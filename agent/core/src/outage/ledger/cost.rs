@@ -15,6 +15,7 @@ use crate::outage::significance::CallCount;
 use crate::outage::stats::RejectionSource;
 use crate::outcome::{Call, Kind, Outcome};
 use crate::reason::Reason;
+use crate::services::permits::Unenforced;
 use crate::services::{Service, Services};
 use crate::time::MonoTime;
 
@@ -67,7 +68,7 @@ impl Ledger {
         &mut self,
         services: &Services,
         now: MonoTime,
-        service: &str,
+        (service, cause): (&str, Unenforced),
         call: &Call,
         took: Duration,
         calls: u32,
@@ -84,6 +85,9 @@ impl Ledger {
             let took_us = u64::try_from(took.saturating_mul(calls).as_micros()).unwrap_or(u64::MAX);
             stats.unenforced_failed += u64::from(calls);
             stats.unenforced_failed_us = stats.unenforced_failed_us.saturating_add(took_us);
+        }
+        if cause == Unenforced::RateLimit {
+            return;
         }
         // A call can outlast its incident.
         let began = now.before(took.saturating_add(REPORT_DELAY_MAX));

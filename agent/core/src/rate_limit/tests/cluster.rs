@@ -85,7 +85,7 @@ impl Cluster {
 
     pub(super) fn ask(&mut self, host: usize, class: WaitClass) -> Result<(), Duration> {
         let limits = &mut self.hosts[host].limits;
-        let delay = limits.delay(self.now, &name(), class);
+        let delay = limits.delay(self.now, &name(), self.limit, class);
         limits.record(self.now, &name(), self.limit, class, delay.map_or(CallEvent::Allowed, |_| CallEvent::Refused));
         if delay.is_none() || class == WaitClass::Immediate {
             self.calls.push(Call { at: self.now, host, class, is_allowed: delay.is_none() });

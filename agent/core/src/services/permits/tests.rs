@@ -50,7 +50,7 @@ fn permit(holder: Holder, until: MonoTime, is_probe: bool) -> Permit {
         service: SlotId(0),
         grants: [Grant::Unenforced; SEGMENTS_MAX],
         is_probe,
-        is_unenforced: false,
+        unenforced: None,
         is_in_flight: true,
         class: WaitClass::Immediate,
     }
