@@ -1,4 +1,4 @@
-# Runs the README's test command. The full gate is .ci/run; see agent/docs/contributing.md.
+# Runs the README's test command. The full gate is .ci/run; see agent/docs/internals/contributing.md.
 name: Test
 
 on: [push, pull_request]

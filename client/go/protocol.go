@@ -1,6 +1,6 @@
 package breakerd
 
-// The line protocol, as agent/docs/lines.md specifies it.
+// The line protocol, as agent/docs/internals/lines.md specifies it.
 
 import (
 	"errors"

@@ -1,6 +1,7 @@
 package breakerd
 
-// A guard with inner calls keeps its slot of max_concurrent until it ends, as "Nested guards" in agent/docs/lines.md specifies.
+// A guard with inner calls keeps its slot of max_concurrent until it ends, as "Nested guards" in
+// agent/docs/internals/lines.md specifies.
 
 const slotRevision = 5 // The first with `hold` and `release`.
 

@@ -1,6 +1,6 @@
 package breakerd
 
-// Tells a stalled stream from a quiet one, as "Stalled streams" in agent/docs/lines.md specifies.
+// Tells a stalled stream from a quiet one, as "Stalled streams" in agent/docs/internals/lines.md specifies.
 
 import (
 	"sync"

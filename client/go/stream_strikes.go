@@ -1,6 +1,6 @@
 package breakerd
 
-// Finds the services whose streams break early, as "Streams" in agent/docs/lines.md specifies.
+// Finds the services whose streams break early, as "Streams" in agent/docs/internals/lines.md specifies.
 
 import (
 	"sync"

@@ -13,7 +13,7 @@ const (
 	attemptPauseMin, attemptPauseMax = time.Millisecond, 100 * time.Millisecond
 )
 
-// waitQueue holds one name's waiting calls, by the rules in agent/docs/lines.md. The pool's mutex guards it.
+// waitQueue holds one name's waiting calls, by the rules in agent/docs/internals/lines.md. The pool's mutex guards it.
 type waitQueue struct {
 	tally  *tally
 	pool   *pool

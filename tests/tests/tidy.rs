@@ -183,7 +183,7 @@ fn every_reason_code_has_an_entry_in_the_manual_and_every_entry_a_code() {
 #[test]
 fn every_rule_is_documented_and_needed_by_a_scenario_or_test() {
     let read = |path: &str| fs::read_to_string(root().join(path)).unwrap();
-    let (switches, manual) = (read("agent/core/src/switches.rs"), read("agent/docs/rules.md"));
+    let (switches, manual) = (read("agent/core/src/switches.rs"), read("agent/docs/internals/rules.md"));
     let declared = switches.split_once("\nswitches! {").unwrap().1.lines().filter(|line| !line.contains("//"));
     let rules: BTreeSet<_> = declared.filter_map(|line| line.trim().strip_suffix(',')).collect();
     let rows = manual.lines().filter_map(|line| Some(line.strip_prefix("| `")?.split_once('`')?.0));

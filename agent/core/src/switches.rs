@@ -1,7 +1,7 @@
 //! The switches of the internal rules.
 //!
 //! All are on in every real agent, and no configuration can change that. For each rule, a scenario or a test turns its
-//! switch off, and must then get a worse result. `agent/docs/rules.md` lists them.
+//! switch off, and must then get a worse result. `agent/docs/internals/rules.md` lists them.
 
 macro_rules! switches {
     ($($(#[$meaning:meta])* $name:ident,)*) => {

@@ -1,4 +1,4 @@
-//! The messages of the line protocol, which `agent/docs/lines.md` specifies.
+//! The messages of the line protocol, which `agent/docs/internals/lines.md` specifies.
 
 use std::sync::Arc;
 use std::time::Duration;

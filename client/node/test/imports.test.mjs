@@ -6,7 +6,7 @@ import { dirname, join } from "node:path";
 import { test } from "node:test";
 import { fileURLToPath } from "node:url";
 
-/** As in agent/docs/architecture.md. Each may import those before it, and the modules of the top level. */
+/** As in agent/docs/internals/architecture.md. Each may import those before it, and the modules of the top level. */
 const FOLDERS = "base outcome cache pool call wait choose repeat http balance link grpc".split(" ");
 
 test("a folder imports only those before it", () => {

@@ -12,10 +12,11 @@ If the agent is missing or stopped, calls are allowed: `permit.guarded` is False
 agent runs, its rejections and limits apply, however busy the process is. Share one client between all threads of a process.
 
 Most calls need no request to the agent: it publishes its decisions on a page of shared memory, and a call reads one word of
-that page. A background thread reports outcomes in batches. `agent/docs/socket.md` specifies the socket protocol, and
-`agent/docs/shared-memory.md` the page. This package needs only the standard library.
+that page. A background thread reports outcomes in batches. `agent/docs/internals/socket.md` specifies the socket protocol, and
+`agent/docs/internals/shared-memory.md` the page. This package needs only the standard library.
 
-The modules at this level define the public names. The folders are internal, and `agent/docs/architecture.md` describes them.
+The modules at this level define the public names. The folders are internal, and
+`agent/docs/internals/architecture.md` describes them.
 """
 
 from .best_of import BestOf

@@ -10,7 +10,7 @@ from collections.abc import Iterator
 
 from .stage import ROOT
 
-# As in agent/docs/architecture.md. Each may import those before it, and the modules of the top level.
+# As in agent/docs/internals/architecture.md. Each may import those before it, and the modules of the top level.
 FOLDERS = ["base", "outcome", "cache", "pool", "call", "wait", "choose", "repeat", "http", "balance", "link"]
 MODULES = {".".join(path.relative_to(ROOT).with_suffix("").parts): path for path in (ROOT / "breakerd").rglob("*.py")}
 

@@ -1,7 +1,7 @@
 //! Follows an event stream after its headers, to notice a service whose streams break early or stall.
 //!
-//! `agent/docs/lines.md` has the rules. A task reviews the stream while time alone can change its state, because the
-//! application may never poll the body again.
+//! `agent/docs/internals/lines.md` has the rules. A task reviews the stream while time alone can change its
+//! state, because the application may never poll the body again.
 
 mod deferred;
 mod read;

@@ -1,4 +1,4 @@
-//! Tells which silent streams of one name have stalled, by the rule in `agent/docs/lines.md`.
+//! Tells which silent streams of one name have stalled, by the rule in `agent/docs/internals/lines.md`.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Counts how often a service's streams have broken early, by the rule in `agent/docs/lines.md`.
+//! Counts how often a service's streams have broken early, by the rule in `agent/docs/internals/lines.md`.
 //!
 //! A deploy cuts many streams at once, so only a stream that began after the last strike can add one.
 

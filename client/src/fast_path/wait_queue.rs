@@ -1,4 +1,4 @@
-//! The calls that wait for a permit of one name. `agent/docs/lines.md` specifies the rule for all libraries.
+//! The calls that wait for a permit of one name. `agent/docs/internals/lines.md` specifies the rule for all libraries.
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;

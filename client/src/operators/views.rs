@@ -1,7 +1,7 @@
 //! Cluster views: what all hosts know about services, merged by the agent.
 //!
 //! The terminal, HTTP and the dashboard show these same documents. On the socket they have a protocol of their own,
-//! because the enums of the binary protocol cannot grow (`agent/docs/socket.md`).
+//! because the enums of the binary protocol cannot grow (`agent/docs/internals/socket.md`).
 
 mod calls;
 mod history;

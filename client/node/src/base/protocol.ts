@@ -1,4 +1,4 @@
-// The line protocol, as agent/docs/lines.md specifies it.
+// The line protocol, as agent/docs/internals/lines.md specifies it.
 
 import { performance } from "node:perf_hooks";
 

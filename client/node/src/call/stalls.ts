@@ -1,4 +1,4 @@
-// What the streams of one name know about each other, as "Stalled streams" in agent/docs/lines.md specifies.
+// What the streams of one name know about each other, as "Stalled streams" in agent/docs/internals/lines.md specifies.
 
 import { performance } from "node:perf_hooks";
 

@@ -1,4 +1,4 @@
-// Follows one stream from its headers to its outcome, as "Streams" in agent/docs/lines.md specifies.
+// Follows one stream from its headers to its outcome, as "Streams" in agent/docs/internals/lines.md specifies.
 
 import { performance } from "node:perf_hooks";
 

@@ -1,4 +1,4 @@
-// Finds the services whose streams break early, as "Streams" in agent/docs/lines.md specifies.
+// Finds the services whose streams break early, as "Streams" in agent/docs/internals/lines.md specifies.
 
 import { performance } from "node:perf_hooks";
 

@@ -1,4 +1,4 @@
-// A guard with inner calls keeps its slot of `max_concurrent` until it ends, as agent/docs/lines.md specifies.
+// A guard with inner calls keeps its slot of `max_concurrent` until it ends, as agent/docs/internals/lines.md specifies.
 
 import type { Grant } from "../call/grant";
 import type { PoolUse } from "./pool";

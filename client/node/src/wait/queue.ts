@@ -1,4 +1,4 @@
-// One name's waiting calls, by the rules in agent/docs/lines.md.
+// One name's waiting calls, by the rules in agent/docs/internals/lines.md.
 
 import { performance } from "node:perf_hooks";
 

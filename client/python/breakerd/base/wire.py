@@ -1,4 +1,4 @@
-"""Constants and encoding of the agent's socket protocol, which `agent/docs/socket.md` specifies."""
+"""Constants and encoding of the agent's socket protocol, which `agent/docs/internals/socket.md` specifies."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Reads the agent's shared page and counts the calls it decides. `agent/docs/shared-memory.md` specifies the layout.
+"""Reads the agent's shared page and counts the calls it decides. `agent/docs/internals/shared-memory.md` specifies the layout.
 
 These calls must be very cheap and safe on any thread. Each reads one word and compares it with the last word that
 allowed all calls (`Turn`), then appends to one list when it begins and to another when it ends. Appending is atomic

@@ -1,4 +1,4 @@
-"""Tells a stream that stalls from one that is only quiet. `agent/docs/lines.md` has the rule."""
+"""Tells a stream that stalls from one that is only quiet. `agent/docs/internals/lines.md` has the rule."""
 
 from __future__ import annotations
 

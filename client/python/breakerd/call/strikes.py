@@ -1,4 +1,4 @@
-"""Remembers the services whose streams break early. `agent/docs/lines.md` has the rule."""
+"""Remembers the services whose streams break early. `agent/docs/internals/lines.md` has the rule."""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""Reports an adapter's stream: at its headers, or later if it may break early or stall. `agent/docs/lines.md` has the rules."""
+"""Reports an adapter's stream: at its headers, or later if it may break early or stall.
+
+`agent/docs/internals/lines.md` has the rules.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A client's queues of waiting calls, and their reports. "Waiting calls" in `agent/docs/lines.md` specifies them."""
+"""A client's queues of waiting calls, and their reports. "Waiting calls" in `agent/docs/internals/lines.md` specifies them."""
 
 from __future__ import annotations
 

@@ -10,7 +10,7 @@ import breakerd.internal.call.StreamWaits;
 import java.util.List;
 import java.util.concurrent.TimeUnit;
 
-/** Observes whether an established stream breaks early or stalls. agent/docs/lines.md has the rules. */
+/** Observes whether an established stream breaks early or stalls. agent/docs/internals/lines.md has the rules. */
 public final class OpenStream {
   private static final long EARLY_NANOS = TimeUnit.SECONDS.toNanos(5);
   private static final long IDLE_NANOS = TimeUnit.SECONDS.toNanos(2);

@@ -10,7 +10,7 @@ import java.util.Set;
 import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.concurrent.atomic.AtomicLong;
 
-/** The decisions and permits of the line protocol, as agent/docs/lines.md specifies them. */
+/** The decisions and permits of the line protocol, as agent/docs/internals/lines.md specifies them. */
 final class Protocol {
   private Protocol() {}
 

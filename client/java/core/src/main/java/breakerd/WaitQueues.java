@@ -11,7 +11,7 @@ import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.function.Function;
 import java.util.stream.Stream;
 
-/** The waiting calls of one client, as agent/docs/lines.md specifies them. */
+/** The waiting calls of one client, as agent/docs/internals/lines.md specifies them. */
 final class WaitQueues {
   static final int CALLS_MAX = 100_000;
 

@@ -14,7 +14,7 @@ import org.junit.jupiter.api.Test;
 
 /** The packages below {@code breakerd.internal} do not import each other in a circle. */
 class ImportsTest {
-  /** As in agent/docs/architecture.md. Each may import those before it, and the public types. */
+  /** As in agent/docs/internals/architecture.md. Each may import those before it, and the public types. */
   private static final List<String> PACKAGES =
       List.of("base", "outcome", "cache", "pool", "call", "choose", "repeat", "http", "link");
 

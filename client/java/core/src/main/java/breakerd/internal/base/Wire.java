@@ -3,7 +3,7 @@ package breakerd.internal.base;
 import java.io.IOException;
 import java.nio.charset.StandardCharsets;
 
-/** The greeting, the revisions and the encoding of the line protocol, as agent/docs/lines.md specifies them. */
+/** The greeting, the revisions and the encoding of the line protocol, as agent/docs/internals/lines.md specifies them. */
 public final class Wire {
   public static final String HELLO = "BRKD\2\200\2\200";
 
