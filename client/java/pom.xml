@@ -3,7 +3,7 @@
   <modelVersion>4.0.0</modelVersion>
   <groupId>breakerd</groupId>
   <artifactId>breakerd-parent</artifactId>
-  <version>0.2.4</version>
+  <version>0.2.5</version>
   <packaging>pom</packaging>
   <description>Guards calls with the circuit breakers of the host's breakerd agent</description>
   <licenses>
@@ -27,7 +27,7 @@
   </modules>
   <properties>
     <earlier.dependencies/>
-    <!-- A module that the earlier versions did not have sets this to none. -->
+    <!-- A module that is new in 0.2.4 sets this to none. -->
     <earlier.phase>install</earlier.phase>
     <maven.compiler.release>17</maven.compiler.release>
     <project.build.sourceEncoding>UTF-8</project.build.sourceEncoding>
@@ -196,6 +196,17 @@
                 <configuration>
                   <file>${project.build.directory}/${project.build.finalName}.jar</file>
                   <pomFile>${project.build.directory}/earlier-versions/0.2.3.xml</pomFile>
+                </configuration>
+              </execution>
+              <execution>
+                <id>version-0.2.4</id>
+                <phase>install</phase>
+                <goals>
+                  <goal>install-file</goal>
+                </goals>
+                <configuration>
+                  <file>${project.build.directory}/${project.build.finalName}.jar</file>
+                  <pomFile>${project.build.directory}/earlier-versions/0.2.4.xml</pomFile>
                 </configuration>
               </execution>
             </executions>

@@ -2,7 +2,7 @@
 
 import { existsSync, linkSync, rmSync, symlinkSync } from "node:fs";
 
-const EARLIER_VERSIONS = ["0.1.0", "0.2.0", "0.2.1", "0.2.2", "0.2.3"];
+const EARLIER_VERSIONS = ["0.1.0", "0.2.0", "0.2.1", "0.2.2", "0.2.3", "0.2.4"];
 
 // Windows allows symbolic links only with a privilege.
 const link = process.platform === "win32" ? linkSync : symlinkSync;

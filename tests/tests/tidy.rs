@@ -226,7 +226,7 @@ fn packages_and_the_manual_have_the_workspaces_version() {
         ("client/java/README.md", "breakerd-client:"),
         ("agent/docs/spring.md", "<version>"),
         ("agent/CHANGELOG.md", "\n## "),
-        ("agent/docs/upgrades.md", "\n### "),
+        ("agent/docs/upgrades.md", "--install breakerd_"),
         ("agent/docs/installation.md", "./breakerd_"),
         ("agent/docs/kubernetes.md", "/breakerd:"),
     ] {

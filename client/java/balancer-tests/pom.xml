@@ -4,7 +4,7 @@
   <parent>
     <groupId>breakerd</groupId>
     <artifactId>breakerd-parent</artifactId>
-    <version>0.2.4</version>
+    <version>0.2.5</version>
   </parent>
   <artifactId>breakerd-balancer-tests</artifactId>
   <description>Tests the balancers for gRPC and Spring with a real agent. The profiles select other versions</description>

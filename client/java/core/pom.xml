@@ -4,7 +4,7 @@
   <parent>
     <groupId>breakerd</groupId>
     <artifactId>breakerd-parent</artifactId>
-    <version>0.2.4</version>
+    <version>0.2.5</version>
   </parent>
   <artifactId>breakerd-client</artifactId>
   <dependencies>

@@ -14,7 +14,7 @@
     <dependency>
       <groupId>breakerd</groupId>
       <artifactId>breakerd-spring-boot-starter</artifactId>
-      <version>0.2.4</version>
+      <version>0.2.5</version>
     </dependency>
     <dependency>
       <groupId>org.springframework.boot</groupId>

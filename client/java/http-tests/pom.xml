@@ -4,7 +4,7 @@
   <parent>
     <groupId>breakerd</groupId>
     <artifactId>breakerd-parent</artifactId>
-    <version>0.2.4</version>
+    <version>0.2.5</version>
   </parent>
   <artifactId>breakerd-http-tests</artifactId>
   <description>Tests the jars for OkHttp and HttpClient 5 on old versions, or with the profile recent on new ones</description>

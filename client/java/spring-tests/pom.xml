@@ -4,7 +4,7 @@
   <parent>
     <groupId>breakerd</groupId>
     <artifactId>breakerd-parent</artifactId>
-    <version>0.2.4</version>
+    <version>0.2.5</version>
   </parent>
   <artifactId>breakerd-spring-tests</artifactId>
   <description>Tests the bridge's jar on Spring Boot 3.5, or with the profile boot33 or boot4 on 3.3 or 4</description>
