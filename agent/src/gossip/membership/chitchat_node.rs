@@ -16,7 +16,7 @@ use chitchat::{ChitchatHandle, ChitchatId, NodeState, spawn_chitchat};
 use tokio::sync::{Notify, mpsc, watch};
 use tokio::task::JoinSet;
 
-use super::seeds::{Seed, Seeds, resolve};
+use super::seeds::{Seed, Seeds, lookup, resolve};
 use crate::core::time::MonoTime;
 use crate::counters::Counters;
 use crate::gossip::abbreviation::Abbreviator;
@@ -51,6 +51,7 @@ pub(crate) struct ChitchatNode {
     exchanges: watch::Receiver<u64>,
     gate: Arc<Gate>,
     abbreviating: watch::Sender<BTreeSet<SocketAddr>>,
+    live: watch::Sender<BTreeSet<SocketAddr>>,
     resolved: watch::Receiver<Vec<Seed>>,
     counters: Arc<Counters>,
 }
@@ -84,8 +85,9 @@ impl ChitchatNode {
         gate.attach(handle.chitchat()).await;
         let mut tasks = JoinSet::new();
         let (resolver, resolved) = watch::channel(Vec::new());
-        tasks.spawn(resolve(seeds.names, me.address, resolver));
-        Ok(Self { handle, tasks, exchanges: exchanges_ended, gate, abbreviating, resolved, counters })
+        let live = watch::Sender::default();
+        tasks.spawn(resolve(seeds.names, me.address, live.subscribe(), resolver, lookup));
+        Ok(Self { handle, tasks, exchanges: exchanges_ended, gate, abbreviating, live, resolved, counters })
     }
 
     /// Waits until one of the tasks ends and returns the reason.
@@ -120,6 +122,11 @@ impl ChitchatNode {
     /// Sets the peers that get abbreviated messages.
     pub(crate) fn abbreviate_for(&self, peers: BTreeSet<SocketAddr>) {
         self.abbreviating.send_replace(peers);
+    }
+
+    /// Tells the resolver of the seeds' names which peers are live.
+    pub(crate) fn update_live_peers(&self, peers: BTreeSet<SocketAddr>) {
+        self.live.send_replace(peers);
     }
 
     /// Writes values for peers to read.

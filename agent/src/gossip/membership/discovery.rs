@@ -37,6 +37,7 @@ impl Gossip {
             Some(_) => {}
         }
         self.sought = Some(now);
+        chitchat.update_live_peers(self.peers.live().collect());
         self.lost_peers.note(&self.members, now);
         let lost = (0..self.lost_peers.per_round(&self.members)).filter_map(|_| self.lost_peers.next(&self.members));
         lost.chain(self.rejoin.next(&self.members, now)).for_each(|peer| chitchat.gossip_with(peer));

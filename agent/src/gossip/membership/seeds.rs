@@ -4,6 +4,7 @@
 //! agent runs. Chitchat's own resolver would delay its start and run in an unsupervised task.
 
 use std::collections::BTreeSet;
+use std::io;
 use std::net::SocketAddr;
 use std::time::Duration;
 
@@ -33,6 +34,10 @@ impl Seed {
         let is_here = |at: &SocketAddr| *at == here || at.ip().is_loopback() && !here.ip().is_loopback();
         !self.addresses.is_empty() && self.addresses.iter().all(is_here)
     }
+
+    fn leads_to_cluster(&self, here: SocketAddr, live: &BTreeSet<SocketAddr>) -> bool {
+        self.addresses.iter().any(|at| live.contains(at)) || self.is_only(here) && !live.is_empty()
+    }
 }
 
 impl Seeds {
@@ -55,32 +60,39 @@ impl Seeds {
 }
 
 /// Resolves the names periodically and publishes each result. `here` is this agent's advertised address.
-pub(crate) async fn resolve(names: Vec<String>, here: SocketAddr, resolved: watch::Sender<Vec<Seed>>) {
+///
+/// A name that leads to no `live` peer is resolved more often, because its addresses may be stale.
+pub(crate) async fn resolve<F: Future<Output = io::Result<Vec<SocketAddr>>>>(
+    names: Vec<String>,
+    here: SocketAddr,
+    live: watch::Receiver<BTreeSet<SocketAddr>>,
+    resolved: watch::Sender<Vec<Seed>>,
+    lookup: impl Fn(String) -> F,
+) {
     if names.is_empty() {
         return std::future::pending().await;
     }
+    let mut seeds: Vec<_> = names.into_iter().map(|written| Seed { written, addresses: Vec::new() }).collect();
     // Each name is logged once, and again only if it has resolved in between.
     let mut unresolved = BTreeSet::new();
     let mut is_warned = false;
-    loop {
-        let mut seeds = Vec::new();
-        for name in &names {
-            let mut addresses = Vec::new();
-            match lookup_host(name).await {
-                Ok(found) => {
-                    addresses = select(found.collect(), here);
-                    unresolved.remove(name);
-                }
-                Err(error) if unresolved.insert(name) => {
-                    tracing::warn!(seed = %name, %error, "cannot resolve a seed's name; retrying");
+    for round in (0..REFRESH.as_secs() / RETRY.as_secs()).cycle() {
+        for seed in &mut seeds {
+            if round > 0 && seed.leads_to_cluster(here, &live.borrow()) {
+                continue;
+            }
+            let found = lookup(seed.written.clone()).await;
+            match &found {
+                Ok(_) => _ = unresolved.remove(&seed.written),
+                Err(error) if unresolved.insert(seed.written.clone()) => {
+                    tracing::warn!(seed = %seed.written, %error, "cannot resolve a seed's name; retrying");
                 }
                 Err(_) => {}
             }
-            seeds.push(Seed { written: name.clone(), addresses });
+            seed.addresses = select(found.unwrap_or_default(), here);
         }
-        let mut addresses = seeds.iter().flat_map(|seed| &seed.addresses);
-        let is_lost = addresses.clone().all(|seed| *seed == here);
         // The configuration already rejects such a seed if it is a literal address.
+        let mut addresses = seeds.iter().flat_map(|seed| &seed.addresses);
         let beyond = addresses.find(|seed| here.ip().is_loopback() && !seed.ip().is_loopback());
         if let Some(seed) = beyond.filter(|_| !std::mem::replace(&mut is_warned, true)) {
             tracing::warn!(
@@ -88,10 +100,14 @@ pub(crate) async fn resolve(names: Vec<String>, here: SocketAddr, resolved: watc
                 "a seed is not on loopback, but this agent gossips only there: set gossip.listen and a keyring"
             );
         }
-        let pause = if is_lost { RETRY } else { REFRESH };
-        resolved.send_replace(seeds);
-        tokio::time::sleep(pause).await;
+        resolved.send_replace(seeds.clone());
+        tokio::time::sleep(RETRY).await;
     }
+}
+
+/// Asks the system's resolver.
+pub(crate) async fn lookup(name: String) -> io::Result<Vec<SocketAddr>> {
+    Ok(lookup_host(name).await?.collect())
 }
 
 /// Selects the addresses to contact: those of this agent's address family, if the name has any.
@@ -107,7 +123,7 @@ fn select(mut found: Vec<SocketAddr>, here: SocketAddr) -> Vec<SocketAddr> {
 /// Most addresses taken from one name: any of them leads to all the others.
 const PER_NAME_MAX: usize = 16;
 
-/// The retry delay while no name resolves to another host.
+/// The retry delay for a name that leads to no live peer.
 const RETRY: Duration = Duration::from_secs(5);
 
 /// The refresh interval: a typical DNS TTL for a changing set of hosts.
@@ -115,6 +131,10 @@ const REFRESH: Duration = Duration::from_secs(60);
 
 #[cfg(test)]
 mod tests {
+    use std::future::ready;
+
+    use tokio::time::Instant;
+
     use super::*;
 
     #[test]
@@ -148,13 +168,30 @@ mod tests {
 
     #[tokio::test]
     async fn a_name_becomes_addresses() {
-        let (reported, mut resolved) = watch::channel(Vec::new());
-        let here = SocketAddr::from(([127, 0, 0, 1], 7));
-        let resolving = tokio::spawn(resolve(vec!["localhost:7".to_owned()], here, reported));
-        let found = resolved.wait_for(|seeds| !seeds.is_empty()).await.unwrap().clone();
-        let [Seed { written, addresses }] = &found[..] else { panic!("{found:?}") };
-        assert!(written == "localhost:7" && !addresses.is_empty());
-        assert!(addresses.iter().all(|address| address.ip().is_loopback() && address.port() == 7));
-        resolving.abort();
+        let found = lookup("localhost:7".to_owned()).await.unwrap();
+        assert!(!found.is_empty() && found.iter().all(|address| address.ip().is_loopback() && address.port() == 7));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_name_is_resolved_sooner_unless_it_leads_to_a_live_peer() {
+        let [here, peer, stale] = [1, 2, 3].map(|host| SocketAddr::from(([10, 0, 0, host], 7)));
+        for (first, live, expected) in [
+            (vec![stale], vec![], RETRY),
+            (vec![stale, here], vec![], RETRY),
+            (vec![stale], vec![peer], RETRY),
+            (vec![here], vec![], RETRY),
+            (vec![], vec![peer], RETRY),
+            (vec![here], vec![peer], REFRESH),
+            (vec![stale, peer], vec![peer], REFRESH),
+        ] {
+            let (began, (reported, mut resolved)) = (Instant::now(), watch::channel(Vec::new()));
+            let answer = |_name| ready(Ok(if began.elapsed().is_zero() { first.clone() } else { vec![here, peer] }));
+            let peers = watch::channel(live.iter().copied().collect()).1;
+            tokio::select! {
+                () = resolve(vec!["agents.test:7".to_owned()], here, peers, reported, answer) => unreachable!(),
+                _ = resolved.wait_for(|seeds| seeds.iter().any(|seed| seed.addresses == [here, peer])) => {}
+            }
+            assert_eq!(began.elapsed(), expected, "{first:?} with {live:?}");
+        }
     }
 }
