@@ -24,7 +24,7 @@ use breaker_agent::http::Doors;
 use breaker_agent::page::Page;
 use breaker_agent::socket::listener::{Access, UnixSocket};
 use breaker_agent::socket::path::ListenPath;
-use breaker_client::views::{ServiceView, ViewRequest};
+use breaker_client::views::{ServiceView, Verdict, ViewRequest};
 use breaker_client::wire::{Event, State};
 use breaker_client::{Client, Connector, Options, Watch};
 use futures_util::StreamExt;
@@ -85,6 +85,7 @@ async fn play(folder: &Path, lasting: Duration, dashboard: Option<SocketAddr>) -
         stories.spawn(follow(began, format!("host-{number}"), reader.watch().await?));
     }
     stories.spawn(follow_instances(began, readers[0].clone()));
+    stories.spawn(follow_search(began, readers[0].clone()));
     for (at, condition, what) in SCRIPT {
         if at >= lasting {
             break;
@@ -187,7 +188,20 @@ async fn follow_instances(began: Instant, reader: Client) {
                 return;
             }
         }
-        sleep(INSTANCES_EVERY).await;
+        sleep(VIEWS_EVERY).await;
+    }
+}
+
+/// Prints when search is degraded. Its failures are tolerated, so they cause no transition.
+async fn follow_search(began: Instant, reader: Client) {
+    let request = ViewRequest::Service { service: "search".to_owned() };
+    while let Ok(Some(ServiceView { summary, .. })) = reader.view(&request).await {
+        if summary.verdict == Verdict::Degraded && summary.rates.rejected == 0.0 {
+            let news = "search is degraded, but all hosts still allow its calls, because many of them succeed";
+            // Standard output may be closed.
+            return print(&format!("{}  {news}\n", time(began.elapsed()))).unwrap_or_default();
+        }
+        sleep(VIEWS_EVERY).await;
     }
 }
 
@@ -216,7 +230,7 @@ const HOSTS: usize = 3;
 
 const WATCH_DEADLINE: Duration = Duration::from_secs(5);
 
-const INSTANCES_EVERY: Duration = Duration::from_secs(2);
+const VIEWS_EVERY: Duration = Duration::from_secs(1);
 
 /// The dashboard's default port.
 const PORT: u16 = 7_374;
@@ -224,16 +238,16 @@ const PORT: u16 = 7_374;
 /// What happens to the service, and when.
 const SCRIPT: [(Duration, Condition, &str); 9] = [
     (
-        Duration::from_secs(6),
+        Duration::from_secs(5),
         Condition::CatalogHangs,
         "catalog hangs. Unguarded, ten more calls would wait on each host every second.",
     ),
-    (Duration::from_secs(13), Condition::Well, "catalog answers again."),
-    (Duration::from_secs(16), Condition::PaymentsFail, "payments returns 503 to all hosts."),
-    (Duration::from_secs(26), Condition::Well, "payments has recovered."),
-    (Duration::from_secs(29), Condition::InstanceFails, "stock-2, one of three instances, returns 503."),
-    (Duration::from_secs(34), Condition::Well, "stock-2 has recovered."),
-    (Duration::from_secs(35), Condition::CutOff, "host-3 cannot reach catalog; the others can."),
-    (Duration::from_secs(44), Condition::Well, "host-3 can reach catalog again."),
-    (Duration::from_secs(52), Condition::HalfFail, "search returns 503 for half of the calls."),
+    (Duration::from_secs(11), Condition::Well, "catalog answers again."),
+    (Duration::from_secs(13), Condition::PaymentsFail, "payments returns 503 to all hosts."),
+    (Duration::from_secs(20), Condition::Well, "payments has recovered."),
+    (Duration::from_secs(23), Condition::CutOff, "host-3 cannot reach catalog; the others can."),
+    (Duration::from_secs(30), Condition::Well, "host-3 can reach catalog again."),
+    (Duration::from_secs(33), Condition::InstanceFails, "stock-2, one of three instances, returns 503."),
+    (Duration::from_secs(36), Condition::Well, "stock-2 has recovered."),
+    (Duration::from_secs(53), Condition::HalfFail, "search returns 503 for half of the calls."),
 ];
