@@ -551,6 +551,7 @@ impl AgentSetup {
         let (agent, now) = (self.clone(), clock.reader());
         Reload {
             read: Arc::new(move || Ok(Config::clone(&agent.config(now())))),
+            changed_files: Arc::new(|_| Vec::new()),
             wanted: Arc::default(),
             runner: Runner::Inline,
         }

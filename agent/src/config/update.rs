@@ -10,6 +10,8 @@ pub struct Update {
     pub config: Config,
     /// The changes that take effect at once, without secrets.
     pub changes: Vec<String>,
+    /// The changes to files that are read only at startup.
+    pub changed_files: Vec<String>,
 }
 
 impl Update {
@@ -19,13 +21,14 @@ impl Update {
         if config.http.token != current.http.token && config.http.token_file.value == current.http.token_file.value {
             changes.insert(0, "http.token_file: the token has changed".to_owned());
         }
-        Box::new(Self { config, changes: shortened(changes) })
+        Box::new(Self { config, changes: shortened(changes), changed_files: Vec::new() })
     }
 
     /// The changes since startup that take effect only after a restart.
     pub fn pending_restart(&self, started_with: &Config) -> Vec<String> {
         let mut changes = self.config.show_host().changes_since(&started_with.show_host());
         changes.retain(|change| needs_restart(change));
+        changes.extend_from_slice(&self.changed_files);
         shortened(changes)
     }
 }

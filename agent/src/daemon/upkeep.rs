@@ -25,10 +25,14 @@ pub struct Watchdog {
 pub struct Reload {
     /// Reads and validates the configuration. May block.
     pub read: Arc<dyn Fn() -> Result<Config, String> + Send + Sync>,
+    pub changed_files: ChangedFiles,
     /// Signals that a reload was requested.
     pub wanted: Arc<Notify>,
     pub runner: Runner,
 }
+
+/// Describes the changes to files that a configuration names, and that only a restart reads. May block.
+type ChangedFiles = Arc<dyn Fn(&Config) -> Vec<String> + Send + Sync>;
 
 /// Feeds the watchdog for as long as the driver answers.
 pub(super) async fn feed_watchdog(watchdog: Watchdog, mailbox: mpsc::Sender<Mail>, stop: CancellationToken) {
@@ -59,8 +63,13 @@ pub(super) async fn reload_config(
             return;
         }
         let previous = Arc::clone(&config.borrow_and_update());
-        let (read, current) = (Arc::clone(&reload.read), Arc::clone(&previous));
-        let read = reload.runner.run(move || read().map(|new| Update::new(new, &current))).await;
+        let (Reload { read, changed_files, .. }, current) = (reload.clone(), Arc::clone(&previous));
+        let prepare = move || {
+            let mut update = Update::new(read()?, &current);
+            update.changed_files = changed_files(&update.config);
+            Ok(update)
+        };
+        let read = reload.runner.run(prepare).await;
         let is_valid = read.is_ok();
         if mailbox.send(Mail::Configure(read)).await.is_err() {
             return;

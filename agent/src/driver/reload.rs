@@ -101,7 +101,7 @@ impl Driver {
     fn reconfigure(&mut self, now: MonoTime, update: Update, waiting: Vec<ReplyTo>) {
         // Compare with the startup configuration, so that every reload lists these until the restart.
         let restart = update.pending_restart(&self.started_with);
-        let Update { config, changes: changed } = update;
+        let Update { config, changes: changed, .. } = update;
         let is_tuned = |service: &ServiceName| config.tuning_for(service).is_some();
         self.tuned.retain(|service, _| is_tuned(service));
         let config = self.tuned.iter().fold(config, |config, (service, policy)| {

@@ -53,6 +53,29 @@ fn two_rotations_lose_nothing_and_a_restart_keeps_them() {
 }
 
 #[test]
+fn reload_asks_for_a_restart_only_if_that_would_change_the_keys() {
+    let cluster = Cluster::start(1, "");
+    let agent = &cluster.agents[0];
+    let reload_with = |keys: &str| {
+        std::fs::write(&cluster.ring, keys).unwrap();
+        agent.ctl(&["reload"]).well().out
+    };
+    let (original, old) = (std::fs::read_to_string(&cluster.ring).unwrap(), sealing(agent));
+    let (new, file) = new_key(agent, "new");
+    let replacement = std::fs::read_to_string(&file).unwrap();
+    let changed = format!("Needs a restart:\n  gossip.keyring: the keys in {} have changed\n", cluster.ring.display());
+    assert_eq!(reload_with(&replacement), changed);
+    assert!(reload_with("nonsense").contains("the restart will fail: line 1"));
+    assert_eq!(reload_with(&format!("# A comment\n{original}")), "No changes.\n");
+
+    // A rotation ends with replacing the file.
+    for words in [["keys", "install", &file], ["keys", "use", &new], ["keys", "remove", &old]] {
+        agent.ctl(&words).well();
+    }
+    assert_eq!([reload_with(&original), reload_with(&replacement)], ["No changes.\n"; 2]);
+}
+
+#[test]
 fn a_change_right_before_the_end_outlives_it() {
     let mut cluster = Cluster::start(1, "");
     let agent = &mut cluster.agents[0];

@@ -2,6 +2,7 @@
 
 use std::fs;
 use std::io::ErrorKind;
+use std::net::{TcpListener, UdpSocket};
 use std::os::unix::fs::{FileTypeExt, MetadataExt, PermissionsExt};
 use std::os::unix::net::UnixStream;
 use std::process::Stdio;
@@ -10,7 +11,9 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
 
 use breaker_client::wire::{Action, Request, Response};
-use breaker_tests::harness::{Agent, Ended, Folder, Frames, PATIENCE, Plan, Timing, policy, require_root, wait_for};
+use breaker_tests::harness::{
+    Agent, Ended, Folder, Frames, PATIENCE, Plan, Timing, keyring, policy, require_root, wait_for,
+};
 use breaker_tests::timed;
 use rustix::process::{Pid, Signal, kill_process};
 
@@ -28,6 +31,20 @@ fn a_second_agent_on_a_live_socket_is_refused_and_the_first_goes_on() {
     assert!(second.err.contains(&expected) && second.err.contains("choose another socket"), "{second:?}");
     agent.connect().call("demo");
     assert_eq!(agent.connect().status().services[0].granted, 2, "it is still the first");
+}
+
+#[test]
+fn error_tells_a_foreign_address_from_one_in_use() {
+    let (udp, tcp) = (UdpSocket::bind("127.0.0.1:0").unwrap(), TcpListener::bind("127.0.0.1:0").unwrap());
+    let folder = Folder::new();
+    let config = format!("gossip: {{keyring: {}}}", keyring(&folder, "ring").display());
+    for (flag, taken) in [("--gossip-listen", udp.local_addr()), ("--http-listen", tcp.local_addr())] {
+        let error = |address: &str| Ended::of(&mut Plan::new("a", &config).flags(&[flag, address]).command()).err;
+        let (in_use, foreign) = (error(&taken.unwrap().to_string()), error("192.0.2.7:7373"));
+        assert!(in_use.contains("another agent or program uses it"), "{in_use}");
+        assert!(foreign.contains("this host does not have the address 192.0.2.7"), "{foreign}");
+        assert!(!foreign.contains("another agent"), "{foreign}");
+    }
 }
 
 #[test]

@@ -4,7 +4,9 @@
 //! is reported before anything is left behind on the host.
 
 mod activation;
+mod bind_error;
 mod http;
+mod key_files;
 mod open_files;
 mod persistence;
 mod proxies;
@@ -46,6 +48,7 @@ use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{EnvFilter, reload};
 
+use self::key_files::KeyFiles;
 use crate::cli::{Cli, LogFormat};
 use crate::log::{Log, LogWriter};
 
@@ -134,6 +137,7 @@ pub(crate) fn run(
             http.socket.iter_mut().chain([&mut listener]).for_each(UnixSocket::distrust_other_containers);
         }
         let proxies = optional("proxies", proxies::doors(&config.proxies), is_tolerant)?;
+        let key_files = KeyFiles::read(&config, &path);
         let gossip = optional("gossip", bind_gossip(&config, &path).await, is_tolerant)?;
         let fleet = optional("fleet", bind_fleet(&config, &path).await, is_tolerant)?;
         let mut seed = [0; 32];
@@ -151,7 +155,8 @@ pub(crate) fn run(
         };
         let memory = persistence::load(&path, &identity.node, born_ms);
         let stopped = systemd::notify_stopping(stop_signal()?);
-        let reload = Reload { read, wanted: Arc::new(Notify::new()), runner: Runner::Blocking };
+        let changed_files = Arc::new(move |config: &Config| key_files.changes(config));
+        let reload = Reload { read, changed_files, wanted: Arc::new(Notify::new()), runner: Runner::Blocking };
         tokio::spawn(on_hangup(signal(SignalKind::hangup())?, Arc::clone(&reload.wanted)));
         if let Some(files) = watched {
             tokio::spawn(files.watch(Arc::clone(&reload.wanted)));
@@ -258,10 +263,8 @@ async fn bind_gossip(config: &Config, socket: &Path) -> Result<Option<GossipSeam
     let keys = keyring.map(|file| persistence::keys(socket, &file));
     let listen = config.gossip.listen.value;
     let datagrams = Udp::bind(listen).await.map_err(|error| {
-        format!(
-            "cannot gossip on {listen}: {error}; another agent may use it already: choose another address with \
-             --gossip-listen, or run without gossip with --gossip-listen off"
-        )
+        let error = bind_error::explain(&error, listen, "gossip.listen or --gossip-listen");
+        format!("cannot gossip on {listen}: {error}, or run without gossip with --gossip-listen off")
     })?;
     Ok(Some(seam(&config.gossip, datagrams, keys, socket, "peers")?))
 }
@@ -270,9 +273,9 @@ async fn bind_fleet(config: &Config, socket: &Path) -> Result<Option<GossipSeam>
     let Some(FleetSettings { gossip, pool }) = &config.fleet else { return Ok(None) };
     let keys = gossip.keyring.value.as_deref().map(keyring).transpose()?.as_ref().map(Ring::of);
     let listen = gossip.listen.value;
-    let datagrams = Udp::bind(listen)
-        .await
-        .map_err(|error| format!("cannot listen for gateways on {listen}: {error}; choose another fleet.listen"))?;
+    let datagrams = Udp::bind(listen).await.map_err(|error| {
+        format!("cannot listen for gateways on {listen}: {}", bind_error::explain(&error, listen, "fleet.listen"))
+    })?;
     let seam = seam(gossip, datagrams, keys, socket, "gateways")?;
     tracing::info!(pool = pool.value.as_str(), address = %seam.advertise, "this agent is a gateway");
     Ok(Some(seam))

@@ -48,7 +48,8 @@ pub(super) fn doors(
     let address = match http.listen.value {
         None => None,
         Some(address) => Some(listen(address).map_err(|error| {
-            format!("cannot listen for HTTP on {address}: {error}; choose another address with --http-listen")
+            let error = super::bind_error::explain(&error, address, "http.listen or --http-listen");
+            format!("cannot listen for HTTP on {address}: {error}")
         })?),
     };
     Ok(Doors { socket, address, connections_max: super::open_files::left_for_http() })

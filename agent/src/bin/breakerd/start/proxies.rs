@@ -12,9 +12,8 @@ pub(super) fn doors(settings: &ProxySettings) -> Result<Doors, String> {
     let agent_check = match settings.agent_check.value {
         None => None,
         Some(address) => Some(super::http::listen(address).map_err(|error| {
-            format!(
-                "cannot listen for HAProxy on {address}: {error}; choose another address in proxies.agent_check.listen"
-            )
+            let error = super::bind_error::explain(&error, address, "proxies.agent_check.listen");
+            format!("cannot listen for HAProxy on {address}: {error}")
         })?),
     };
     Ok(Doors {
