@@ -21,9 +21,8 @@ pub struct ManualPage {
 /// If a page cannot be read.
 pub fn pages() -> Vec<ManualPage> {
     let mut found = Vec::new();
-    for folder in
-        ["", "agent", "agent/docs", "client", "client/go", "client/java", "client/node", "client/python", "sim"]
-    {
+    let libraries = ["client", "client/go", "client/java", "client/node", "client/python"];
+    for folder in ["", "agent", "agent/docs", "agent/docs/internals", "sim"].into_iter().chain(libraries) {
         let entries = fs::read_dir(root().join(folder)).expect("a folder of the workspace can be read");
         for path in entries.filter_map(Result::ok).map(|entry| entry.path()) {
             if path.extension().is_some_and(|extension| extension == "md") {

@@ -125,11 +125,11 @@ fn every_link_of_the_manual_leads_somewhere() {
     assert!(found.is_empty(), "{found:#?}");
 
     for (text, leads) in [
-        ("[a](architecture.md#words)", true),
+        ("[a](internals/architecture.md#words)", true),
         ("[a](#a-heading)\n# A heading", true),
         ("```\n[a](nowhere.md)\n```", true),
         ("[a](nowhere.md)", false),
-        ("[a](architecture.md#nowhere)", false),
+        ("[a](internals/architecture.md#nowhere)", false),
     ] {
         let page = ManualPage { path: "agent/docs/made_up.md".to_owned(), text: text.to_owned() };
         let pages: Vec<ManualPage> = pages.iter().cloned().chain([page.clone()]).collect();
