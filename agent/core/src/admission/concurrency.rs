@@ -1,4 +1,6 @@
 //! `max_concurrent`: each call with a permit takes a slot on every level of its path.
+//!
+//! After a client reconnects, its earlier calls are not counted, so the limit can be exceeded until they end.
 
 use super::enforcement::{CONCURRENCY, Enforcement};
 use super::limit::Limit;

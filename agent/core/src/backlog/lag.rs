@@ -8,6 +8,9 @@
 //! Delays add to the allowance, and time uses it up. So it grows only while the caller is late for over a third of the
 //! time, and a single pause has little effect. It has a bound in proportion to the longest recent delay. A hang leaves
 //! the caller with less work, so that bound soon falls, and the hang shows.
+//!
+//! A Python process with under 3 % of a core reports no delay, because it looks like that of a blocking call. Its calls
+//! can therefore become overdue although the service is healthy.
 
 use std::time::Duration;
 

@@ -8,6 +8,10 @@
 //! `agent/docs/known-limits.md` says what a wrong assumption costs.
 //!
 //! For a fast service, that size is 20 workers up to 13 calls a second, 75 at 50 calls, and usually 200 from 134 calls.
+//!
+//! A service may hold half of the assumed pool, but recurring hangs can take twice the pool. A caller's pool may also
+//! ride out a total hang before the limit applies: for 10 s with Java's virtual threads, and 30 s with a service's own
+//! pool. The library's reserve applies at once in both cases.
 
 use std::time::Duration;
 

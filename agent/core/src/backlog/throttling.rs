@@ -4,6 +4,9 @@
 //! test loses a few good calls if there is no quota, so it waits until those are a small part of all calls.
 //!
 //! The test comes after 5 s if the cluster has 18 successes a second, and otherwise after about 360 successes.
+//!
+//! A test that finds no quota costs about ten good calls, and the next one comes 20 s to 5 min later. 503s count like
+//! 429s, but only once there are enough of them to reach a trip's threshold.
 
 use std::time::Duration;
 

@@ -7,6 +7,9 @@
 //!
 //! A timeout of 5 s or more counts as a quick error if it is within three times the usual latency. Longer ones trip
 //! from a rate of 75 %, or once successes stop for 1 s.
+//!
+//! Once probes have shown that the service works in part, slow failures are tolerated too, up to 75 % of the calls. An
+//! instance behind a proxy is not tolerated while its siblings are healthy. Conditions that a policy adds always apply.
 
 use std::time::Duration;
 

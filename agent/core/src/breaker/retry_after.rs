@@ -2,6 +2,8 @@
 //!
 //! One such answer may concern a single user or route, so it causes no rejection by itself. It sets the wait of a
 //! breaker that trips anyway, and delays the probes of a cluster trip.
+//!
+//! Other hosts wait too only if a quorum got the header.
 
 use std::time::Duration;
 

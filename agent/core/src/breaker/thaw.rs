@@ -8,6 +8,9 @@
 //! A freeze also stops all calls at once. If only some hang, such as those of one route, they take the service's
 //! threads one by one, and the same pattern of answers appears whenever a few threads come free. Full traffic would
 //! take those threads again, so that case is not a thaw.
+//!
+//! The rule can err both ways. A freeze gets a ramp if none of its calls is answered, and a cold service can pass for a
+//! frozen one. `ramp.steps` applies even after a thaw.
 
 use std::time::Duration;
 

@@ -3,6 +3,9 @@
 //! A connect timeout also ends calls early, but then no other call succeeds. Once early timeouts have continued while
 //! other calls succeeded, they are known to come from the callers. They are then disregarded in an outage too, where
 //! they would fail most probes of a service that has recovered.
+//!
+//! A timeout is early if it comes within half of the median latency. It still counts against an instance, and against a
+//! service before its third answer, or if such timeouts begin during an outage.
 
 use std::time::Duration;
 

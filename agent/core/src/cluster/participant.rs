@@ -7,6 +7,8 @@
 //! During a ramp a host reports to a few random peers five times a second, and they do not relay it. So each host hears
 //! about twenty others a second, however large the cluster is. A host that has just begun to call joins the ramp of the
 //! others: after a rolling restart during a recovery, all would otherwise call at once.
+//!
+//! A quiet host that follows peers which trip repeatedly can open up to twice more after a repair.
 
 use std::time::Duration;
 

@@ -9,6 +9,8 @@
 //! - Saturated: `max_concurrent` rejects a tenth of the calls.
 //!
 //! Ignored calls, such as a 404, count as successes.
+//!
+//! With `adaptive_concurrency: off`, no overdue calls are limited, so a hang shows only by this rule or by a timeout.
 
 use std::time::Duration;
 

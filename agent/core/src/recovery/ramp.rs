@@ -25,6 +25,9 @@
 //! The numbers below were found with a model of 20 and 100 hosts that call a cold service, a warm one, and one that
 //! loses half of its capacity, and hold in the simulator with whole agents. The exact values are not critical.
 //! `breaker-sim compare rivals` and the scenarios `recovery-*` exercise them.
+//!
+//! Each stage needs answers, so a ramp with few calls takes up to 6 s, or 12 s if it began while the service still
+//! failed. On a busy host, the caller's own scheduling delays can keep the level low for over a minute.
 
 mod admission;
 mod belief;
