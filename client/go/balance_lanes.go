@@ -1,6 +1,11 @@
 package breakerd
 
 // Spreads parallel calls over several HTTP/2 connections to one name. net/http keeps one, so each is in another clone.
+//
+// A further connection is opened in the background, and only when each one has a call that waits for its headers. With
+// several addresses, it goes to an unused one by weight, but not to an outlier. So a name with three addresses gets three.
+// Until a name has a connection, parallel calls dial as they do without Balance.
+//
 // Everything here needs the origin's mutex, unless it says otherwise.
 
 import (

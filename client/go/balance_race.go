@@ -1,5 +1,10 @@
 package breakerd
 
+// Tries a name's addresses until one connects. A frozen pod still accepts TCP, so an attempt includes the TLS handshake.
+//
+// At first, a busy server looks like a frozen one. So the next attempt waits for twice the time that the latest connection
+// took, at least attemptDelay, and at most a third of the deadline. Earlier attempts keep running, and the first to finish wins.
+
 import (
 	"cmp"
 	"context"

@@ -5,6 +5,10 @@
 //! [it may reuse](Upstream::may_reuse). Without one, it [looks up](Upstream::record_lookup) the name, and tries
 //! [its addresses](Upstream::next_address) until one [connects](Upstream::connected). Each call is then
 //! [begun](Upstream::begin) and [judged](Upstream::judge).
+//!
+//! A working connection stays until it ages, even if its address has left the DNS answer, because some load balancers
+//! answer with different addresses each time. New connections use the address family that has connected first, even if
+//! all its pods answer with errors. A test can replace one kept connection, and a pool that is always full makes none.
 
 mod retirement;
 

@@ -1,4 +1,14 @@
 //! Which connections to one name are bad, and how many may be retired. `tests/data/retirement.json` has the cases.
+//!
+//! A call is bad if it fails, gets a 429 or times out, or is cancelled while it hangs. It hangs once it has waited
+//! twice as long as the slowest recent successes. A token bucket limits the retirements, so that a service that fails
+//! everywhere gets few further handshakes. Without a token, a connection is retired only on two signs:
+//!
+//! - It has had more bad calls in a row than chance explains. One or two are enough if connections that work keep
+//!   working. If 30 % of the calls fail on every connection, it takes six.
+//! - New connections work. Each one whose first call succeeds allows the next five retirements.
+//!
+//! The other connections stay in use, and are judged again at their next bad call.
 
 use std::time::Duration;
 

@@ -29,6 +29,8 @@ impl Service {
     /// one's result.
     ///
     /// Both attempts run in the caller's task, within its deadline. The policy's timeout applies to each.
+    ///
+    /// Two nested repeatable choices can each make a second attempt, so mark only the outer one.
     #[must_use]
     pub fn repeatable(&self) -> Repeatable<'_> {
         Repeatable(self)

@@ -1,4 +1,15 @@
 //! The name under which an instance is reported: one valid segment with its host, port and path, or else its position.
+//!
+//! An entry with two or more fields after `host:port`, as in a proxy list or `.pgpass`, keeps only its host and port.
+//! Otherwise, one with `@` or `=` is read as a URL, a `key=value` list, or a connection string of Oracle or Go's MySQL
+//! driver. Any other entry loses only its scheme, query and fragment.
+//!
+//! An entry is named by its position in these cases:
+//!
+//! - It is JSON, or has no host that is recognized, as in the JDBC URLs of DB2 and Teradata, or Azure's `Endpoint=`.
+//! - A part of its password could be mistaken for the host, as in `postgresql://app:12#34@db-1`. A new password can
+//!   therefore rename it, unless it is percent-encoded in a URL, or follows the host in a list.
+//! - Its name may omit what distinguishes it, and a different entry before it has the same name.
 
 mod address;
 

@@ -1,4 +1,8 @@
 //! The rule that picks an entry of a list.
+//!
+//! An instance that answers every call with a quick 404 keeps its weight, and would always be the least busy one.
+//! Libraries then choose at random, but only while no other weight is reduced. A process whose calls still hang at a
+//! repaired instance takes it for busy until those calls end.
 
 use rand::{Rng, RngExt};
 

@@ -10,6 +10,9 @@
 //! The evidence behind a weight decays, and a caller that closes its connection after one failure adds no further
 //! evidence. So the agent asks for a *test*: one real call to the instance. Hosts tell each other of their calls to an
 //! outlier, so one test serves all hosts.
+//!
+//! No instance is out while its siblings fail or hang too, or are full, or while the service's breaker is not closed.
+//! Its weight then decides again.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

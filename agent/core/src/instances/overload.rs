@@ -1,4 +1,8 @@
 //! Connects a service's weights to its limit on overdue calls, and to its overload control.
+//!
+//! With a long timeout, many calls can hang before their instance loses its weight, and they start that limit. It ends
+//! once a healthy instance has answered a probe, if most overdue calls are at instances with a low weight. If most
+//! instances hang, a quiet host without peers can need 15 s to find a healthy one with its probes.
 
 use super::{Instances, is_weighted};
 use crate::name::ServiceName;

@@ -1,4 +1,8 @@
 //! What happens to the calls that the healthy instances cannot carry.
+//!
+//! An instance that lets only some of its calls hang is treated like a dead one, because the callers' workers come
+//! first. Where nothing can reject calls, a dead instance gets the excess only once the queue does harm: it grows by
+//! 0.1 s a second, adds 0.4 s to each call, or makes a call time out.
 
 use super::load::{Load, Queue};
 

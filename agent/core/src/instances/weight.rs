@@ -1,4 +1,10 @@
 //! Weighs one instance by the evidence of all hosts.
+//!
+//! A slow answer is better than none. It therefore never excuses a sibling's failure, and counts only while a sibling
+//! answers sooner. So a distant backup gets all calls once the nearby instances fail.
+//!
+//! If most siblings fail in part, that looks like the service's usual rate. A dead instance then gets a larger trickle,
+//! and is out later.
 
 use super::evidence::{Counts, Evidence, InstanceEvidence};
 

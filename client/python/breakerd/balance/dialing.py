@@ -1,4 +1,11 @@
-"""Chooses the address of a new connection, and the next one if that fails. An attempt includes the TLS handshake."""
+"""Chooses the address of a new connection, and the next one if that fails. An attempt includes the TLS handshake.
+
+At first, a busy server looks like a frozen one. Async clients overlap their attempts, but synchronous ones must give one up
+to try the next. They do that early for only one handshake, and return to it if the other addresses refuse. So when a healthy
+service's handshakes become slow, one connection is delayed, and no call fails. But a call with a short timeout can fail if it
+tries two frozen pods in a row. As in the plain client, the timeout applies to each address, so connecting can take up to about
+twice as long.
+"""
 
 from __future__ import annotations
 

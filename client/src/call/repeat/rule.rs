@@ -1,4 +1,9 @@
 //! Decides whether a call gets its second attempt, and records what came of it. `agent/docs/repeating.md` has the rule.
+//!
+//! A late call can spend only from the general retry budget, and also needs credit, which wins and successes earn. If
+//! its second attempt is denied, it asks again each time that its age has doubled. While the instances are full, the
+//! share of calls that ignores the weights is not repeated. The trickle to a failing primary is never late, because a
+//! primary that is slower than its backup could otherwise never show that it has recovered.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
