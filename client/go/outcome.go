@@ -61,6 +61,9 @@ func (o Outcome) mayBeInterruption() bool {
 
 // WithOutcome wraps an error so that it counts as the given outcome, for example as [Ignored]. It returns nil if err is
 // nil. An outcome with an unknown result has no effect.
+//
+// An ignored outcome stays ignored, even if the policy counts its status. An error can carry only a positive Retry-After. For any
+// other to prevent a second attempt, return the response or use a [Transport].
 func WithOutcome(err error, outcome Outcome) error {
 	if err == nil {
 		return nil

@@ -18,6 +18,8 @@ import (
 // While the breaker is closed and retries of quick failures succeed, each successful call earns another retry. For this
 // to work, run the guard, Allows and Wait in one goroutine, and sleep for the whole time that Wait returns. Calls
 // through a [Fake] earn no such retries.
+//
+// If an attempt makes several calls to the service, put one guard around them all.
 type Retries struct {
 	// Service is the service that is called. It is required.
 	Service *Service

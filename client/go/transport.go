@@ -79,6 +79,9 @@ type Transport struct {
 	// connections through this Transport. With any other Base, or one that has its own TLSNextProto or a protocol
 	// registered for HTTP, a retired HTTP/2 connection gets one last call. A request through a proxy is guarded, but
 	// not balanced.
+	//
+	// If Base is a wrapper, give it an [*http.Transport] of its own. A request that bypasses Balance can fail if it meets a
+	// connection just as that is retired. A draining HTTP/2 connection does not count towards MaxConnsPerHost.
 	Balance bool
 	// Repeatable gives a request a second attempt as [Service.Repeatable] describes, and implies Balance. It applies to
 	// GET, HEAD and OPTIONS requests without a body, and to requests that [WithRepeatable] marks. An upgrade is never
@@ -89,6 +92,8 @@ type Transport struct {
 	// addresses. Any other Base may send it on the same HTTP/2 connection. No second attempt is made while the calls to
 	// the host have reached [http.Transport.MaxConnsPerHost]. The hooks of httptrace run for both attempts, possibly at
 	// the same time.
+	//
+	// Second attempts keep their own connections, which do not count towards MaxConnsPerHost.
 	Repeatable bool
 }
 

@@ -26,6 +26,8 @@ export interface AgentOptions extends WaitOptions {
    * the limits of the `http.Agent`.
    *
    * A request through a proxy is guarded, but not balanced. The client logs the first such request.
+   *
+   * A stalled TLS handshake waits for your timeout. The option `localAddress` turns off tests.
    */
   readonly balance?: boolean | undefined;
 }
@@ -46,6 +48,12 @@ const guards = new WeakMap<object, { readonly add: Pool["addRequest"]; readonly 
  *
  * A request gets its permit before it queues for a socket under `maxSockets`. The time in that queue is not part of its
  * latency, and a queued request counts as hanging only while the service's other calls get no answer.
+ *
+ * A trip does not end that wait. A redirect to another service, or one that a hook delays, is a separate call.
+ *
+ * If an SDK's error keeps only the message of a rejection, as Elasticsearch's does, put a `guard` of the same service
+ * around the SDK's call. got and the AWS SDK give no reason when a signal ends a request, so `AbortSignal.timeout`
+ * counts as a cancellation. axios refuses `proxy: false` for a guarded `http.Agent` that has `proxyEnv`.
  */
 export function guardAgent<A extends Agent>(client: Client, agent: A, options: AgentOptions = {}): A {
   if (!hasMethod(client, "service")) throw new TypeError("guardAgent needs a Client as its first argument");

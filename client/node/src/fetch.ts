@@ -69,6 +69,9 @@ export interface FetchOptions extends WaitOptions {
    *
    * For a private CA or a client certificate, pass `{ tls: { ca, cert, key } }` instead of a dispatcher. These options
    * also apply after a redirect, but not to a request that has another dispatcher.
+   *
+   * Balanced requests have their own connections, which the global dispatcher's events, statistics and `close()` do not
+   * cover.
    */
   readonly balance?: boolean | { readonly tls: SecureContextOptions };
   /**
@@ -81,6 +84,9 @@ export interface FetchOptions extends WaitOptions {
    * With another dispatcher, a proxy or another `fetch`, a request is repeated only after a failure, and they choose
    * its connection. A failed response is then repeated only if it is under 16 KB or has arrived in full, because it
    * could otherwise hold the last connection that they have.
+   *
+   * A streamed body, and that of a `Request`, are sent only once. If your `signal` ends the second attempt, you get its
+   * reason instead of the first response, whose body it has aborted.
    */
   readonly repeatable?: boolean | undefined;
 }

@@ -139,6 +139,9 @@ class Client:
     background thread, so each call asks the agent: uWSGI's master, and a child that C code has forked without
     `PyOS_AfterFork_Child` after the library started a thread. In such a child, a stream that is a probe holds its permit until
     it ends.
+
+    Except under uWSGI, C code that forks must call `PyOS_AfterFork_Child`, or the child can hang. Without an agent, forked
+    processes cannot see each other's calls, so each protects only its own threads.
     """
 
     _raises_mistakes = False  # A test double raises the error of an adapter's `key`.

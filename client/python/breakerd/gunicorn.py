@@ -8,6 +8,10 @@ version has been installed since, a new worker unloads the inherited version bef
 the library in the master, as with `--preload`, the worker keeps the whole inherited version, because objects of two versions
 cannot be mixed.
 
+That also happens if the configuration, a logger class or a worker class imports more of the library than these hooks. The
+worker logs a warning. Only a restart or `USR2` then upgrades the library, so do not reload an application that needs the new
+version.
+
 **Invariant:** a master and its workers can be of any two versions, so they share only this contract, which never changes:
 
 - The worker imports `breakerd.gunicorn` after the fork and before `Worker.init_process`. That import is all the setup it gets.

@@ -366,6 +366,10 @@ class Service:
         after a timeout, or as soon as it takes unusually long. Each of its attempts therefore runs in its own task, and the
         attempt that loses the race is cancelled. Unless the second attempt succeeds, the caller gets the first attempt's
         result. The unused result is closed.
+
+        An attempt's task inherits the caller's context variables, and the caller gets the winner's changes. A returned
+        generator, future or context manager is not repeated if it fails later, so call aiohttp and `grpc.aio` in an
+        `async def`.
         """
         run = self._client._choice(self, instances, is_ordered=False, is_repeatable=repeatable)
         answer: T = run(function, fallback, on_failure, classify)

@@ -4,6 +4,9 @@
     server = grpc.server(pool, interceptors=[ServerInterceptor(client)])
 
 The channel is wrapped, because gRPC's client interceptors change how calls behave, and cannot see whether a caller is reading.
+
+`reachable` leaves out a channel until gRPC has reconnected it. gRPC's pauses between those attempts grow to two minutes, unless
+you set `grpc.max_reconnect_backoff_ms`.
 """
 
 from __future__ import annotations

@@ -27,6 +27,10 @@ httpcore's private names differ from those of version 1.0.3. Each case is logged
 timeout. An async client also repeats it when it takes unusually long. The read timeout covers both attempts until the response
 begins.
 
+A request with `files` is not repeated. Each redirect can get its own second attempt. That attempt needs a free connection,
+because a failed response keeps its connection until the call ends. Through a proxy or a wrapper of the transport, it may use
+the same connection. A busy HTTP/2 connection keeps getting calls while `max_connections` leaves no room to replace it.
+
 Host names are in lower case, without the scheme's default port. If `key` raises or returns an invalid name, the request
 counts for its host, and that is logged once a minute. A redirect to another service, or one that is not followed, is a
 success. Set `verify` and `http2` on the inner transport: `BreakerTransport(client, httpx.HTTPTransport(http2=True))`.
@@ -35,6 +39,8 @@ A call ends when its response has been read or reading fails, even with `stream(
 other 4xx are ignored. A download that is closed, dropped or cancelled while data arrives is a success. An error in the
 caller's own source of an upload is not counted. Nor is a reset or close before the response, on a connection that was idle for
 a second. Time spent waiting for a free connection under `max_connections` does not count as the service's latency.
+
+A wrapper of the transport hides that wait. In an async client, a silent DNS server counts as a timeout of the service.
 """
 
 from __future__ import annotations

@@ -3,6 +3,9 @@
 //!
 //! A connection is known from its first response. With HTTP/2, a burst takes one idle connection, and its loss excuses
 //! all those calls. It excuses no much later call, whose connection can only have the same key by chance.
+//!
+//! A service's own resets pass for such losses if its calls come over a second apart. If it resets all calls, those on
+//! new connections still trip its breaker.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

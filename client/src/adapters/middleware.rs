@@ -51,6 +51,8 @@ use crate::wire::{CallReport, Outcome};
 ///
 /// If the connection is reset or closed before the response, that does not count as a failure if the connection had
 /// been idle for a second since an earlier response. The caller still gets the error.
+///
+/// The tower layers count such a loss as a failure.
 #[derive(Clone)]
 pub struct BreakerMiddleware {
     client: Client,

@@ -1,4 +1,7 @@
 //! The retry budget of one service: a tenth of its calls, plus a small initial allowance.
+//!
+//! It holds ten retries. The agent suspends it while the breaker rejects or limits calls, while it tolerates failures
+//! that have reached the threshold for a trip, and while over a third of the calls have been slow or have failed.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 

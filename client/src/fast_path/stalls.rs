@@ -1,4 +1,7 @@
 //! Tells which silent streams of one name have stalled, by the rule in `agent/docs/internals/lines.md`.
+//!
+//! While other streams still answer, a stalled one holds its worker unnoticed until the first stall has timed out. If a
+//! server ends its quiet subscriptions at intervals, the caller's read timeout must be longer than that interval.
 
 use std::time::Duration;
 

@@ -2,6 +2,10 @@
 
 They do not wait for the service, so the agent must not take them for a hang. But a small pool would then hide a real one.
 So they are in flight while the service stalls: a call has left the queue, and the service has been silent.
+
+Event streams do not end that silence, because they can keep flowing through a hang. A download does, so a hang beside one shows
+only at the calls' timeouts. A wait for a free stream of an HTTP/2 connection is the service's time. A queued call that has a
+permit from the agent, as under `max_concurrent`, is always in flight.
 """
 
 from __future__ import annotations

@@ -1,4 +1,7 @@
-"""Determines the pool in which a call runs."""
+"""Determines the pool in which a call runs.
+
+Unless a size is stated or detected, the agent assumes one, and asynchronous code is also limited to 10,000 workers.
+"""
 
 from __future__ import annotations
 

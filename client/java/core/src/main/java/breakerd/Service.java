@@ -165,6 +165,9 @@ public final class Service {
    * <p>An asynchronous call is also repeated after a timeout, or as soon as it takes unusually long. The future of the attempt
    * that loses the race is cancelled. The second attempt starts on a thread of the library, and must not block that thread. It
    * keeps its enclosing guards, request scope and context class loader. For other thread-local values, wrap the function.
+   *
+   * <p>If the future is shared, return a {@code copy()} of it. Cancelling the future of {@code supplyAsync} neither stops its
+   * task nor lets the library see its result. If that result needs closing, return the future's {@code minimalCompletionStage()}.
    */
   public Service repeatable() {
     return new Service(agent, name, isAsynchronous, gate, classifier, maxWaitNanos, choice, continued, true);

@@ -26,6 +26,11 @@ import org.apache.hc.core5.http.HttpRequest;
  * Guards the requests of Apache's classic HttpClient 5. A request, its redirects within the service and the client's own
  * retries are one call, which ends when the response body ends. A rejection is an {@link HttpHostConnectException} whose cause
  * is the {@link RejectedException}.
+ *
+ * <p>A call's latency includes the pauses of the client's own retries, but not its wait for the pool. That wait and its
+ * {@code ConnectionRequestTimeoutException} count only while the service owes a response and is silent. A reset or close before
+ * the response does not count if the connection was idle for a second. A request that the closing of its client interrupts is a
+ * failure, unless the client retries it.
  */
 public final class HttpClientBreaker {
   private final BreakerClient client;
@@ -58,6 +63,10 @@ public final class HttpClientBreaker {
   /**
    * Returns a breaker that also retires bad connections. To let it also avoid sick addresses and test them again, give its
    * {@link #resolver} to the connection manager.
+   *
+   * <p>The client shows a connection only after its request. So an old or avoided connection gets one more call, and a hang
+   * counts for its address only when it ends. A test closes a kept connection, so a failed lookup can then fail its request. A
+   * {@code ConnectionReuseStrategy} that ignores {@code Connection: close} keeps retired connections.
    */
   public HttpClientBreaker balance() {
     return new HttpClientBreaker(client, name, HttpBalancer.ofProcess());
