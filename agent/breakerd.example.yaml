@@ -8,6 +8,7 @@
 # Durations need a unit (250ms, 30s, 5m, 1h30m), and percentages a percent sign
 # (12.5%). The value off disables a condition. Unknown keys are errors. An
 # omitted key keeps its default, except for recovery_mode and degraded_mode.
+# Numbers and switches may be quoted, and the file may be UTF-8 or UTF-16.
 
 # The agent's identity. Changes require a restart.
 node:
@@ -114,6 +115,32 @@ fleet:
   # address but loopback requires it.
   #   keyring: /etc/breakerd/fleet-keyring
 
+# A policy's keys affect a cluster-wide trip as follows. The others, except for
+# rate_limit, work on each host as usual. Calls count even in shadow mode.
+# - error_rate and sustained apply to the calls of all hosts together. With
+#   "error_rate: off", only a quorum of tripped hosts trips the cluster.
+# - minimum_throughput, or a count window's size, is the minimum of those calls.
+#   With a window above 10s, the cluster judges spans of at least 16s or 65s.
+#   With one above 65s, it ignores the combined rate.
+# - Adaptive detection puts the threshold halfway between the baseline and 100%.
+# - degraded_mode leaves out tolerated failures, and successful probes need not
+#   be consecutive.
+# - failure_threshold, failure_count, timeout_rate and kinds trip one host,
+#   which counts towards the quorum. They do not delay the combined rate.
+# - slow_call_rate and average_response_time trip one host, and open no other.
+# - recovery_timeout, recovery_mode and backoff set neither the wait nor the
+#   pace of probes. Retry-After applies as on one host.
+# - success_threshold counts the probes of all hosts. A host also recovers on
+#   that many of its own.
+# - half_open.permits does the same, but probes must also meet the limits on
+#   slow calls. A host also recovers if its own probes meet the rates.
+# - half_open.permit_lease fails an expired detached probe. The next probe does
+#   not wait for it.
+# - half_open.max_wait releases a host whose probes are all cancelled. With
+#   "after_max_wait: closed", it also releases one whose probes hang.
+# - adaptive_concurrency trips nothing, but a quorum of hosts with hangs or
+#   overload limits the others.
+
 # Cluster-wide decisions: a service that fails on many hosts opens on all of
 # them, and is probed one call at a time. This requires gossip. Except for
 # authority, use the same settings on all hosts. A policy's own cluster section
@@ -165,7 +192,9 @@ defaults:
     # Whether calls are allowed while only some of them fail and rejecting them
     # does not help. It defaults to off in a policy that sets
     # failure_threshold, error_rate, success_threshold, half_open.permits,
-    # adaptive detection or tune.
+    # adaptive detection or tune. If you turn it on beside adaptive detection,
+    # quick errors are tolerated without a first trip, except during an
+    # announced deploy.
     #   degraded_mode: on  # default
 
     # How long the breaker stays Open after the first trip, up to a year. A
@@ -185,7 +214,8 @@ defaults:
     # ConnectionRefusedError and ECONNREFUSED are equivalent, as are timeout,
     # TimeoutException and ReadTimeout; http_503, "HTTP 503" and 503; grpc_14
     # and UNAVAILABLE. 5xx matches every such status. connect includes broken
-    # connections, and ConnectionResetError matches only those.
+    # connections, and ConnectionResetError matches only those. In Python, Java
+    # and Node, a class also matches its subclasses.
     exceptions: []
 
     # The failure kinds that are not counted at all, at most 100. They are
@@ -361,7 +391,14 @@ defaults:
     # check passes on expected_statuses, by default [200-299]. Both http and
     # grpc checks send headers, such as {Host: pay.example}. An https URL or
     # "tls: on" uses TLS with the system's root certificates. Instead of "on",
-    # tls takes a map with ca_file and server_name.
+    # tls takes a map with ca_file and server_name. The certificate needs the
+    # name or IP address as a subject alternative name. SSL_CERT_FILE and
+    # SSL_CERT_DIR replace the system's roots, and changed certificates need no
+    # reload.
+    # A check that cannot start opens no breaker, and is retried each interval.
+    # That covers a command that is missing, crashes, or exits with 126 or 127;
+    # an unreadable CA file; an unsupported TLS algorithm; and a lack of
+    # resources, of a route or of a name server.
     # off, or one of:
     #   health_check: {http: "http://{instance}/health"}
     #   health_check: {http: "https://pay.example/", tls: {ca_file: /ca.pem}}

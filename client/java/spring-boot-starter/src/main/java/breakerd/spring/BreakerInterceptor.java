@@ -41,6 +41,9 @@ import org.springframework.http.client.ClientHttpResponse;
  * add it in the {@code Bean} method of a {@code LoadBalanced} builder, it runs before the load balancer, so all instances share
  * one breaker.
  *
+ * <p>If the adapter for Apache's client guards the request too, the call counts once, with this interceptor's name, wait and
+ * rejections.
+ *
  * <p>A call's latency leaves out the time between the application's reads. A response that is closed, interrupted or
  * garbage-collected before its end is a success, unless its body has stalled. So is a response whose read timeout expires
  * between two reads. A quiet or unread body does not delay recovery. A timeout during a name lookup counts against the service.

@@ -14,7 +14,11 @@ import org.springframework.web.context.request.NativeWebRequest;
 import org.springframework.web.context.request.async.CallableProcessingInterceptor;
 import org.springframework.web.context.request.async.WebAsyncUtils;
 
-/** Gives each request a {@link RequestScope} until its response ends. The error page of a blocking request has its own. */
+/**
+ * Gives each request a {@link RequestScope} until its response ends, including a {@code Callable} or a
+ * {@code StreamingResponseBody}. The error page of a blocking request has its own. A scope does not affect resilience4j's own
+ * breaker, or its operator and futures on an event loop.
+ */
 final class RequestScopeFilter implements Filter {
   private static final String SCOPE = RequestScope.class.getName();
 

@@ -32,7 +32,15 @@ import org.springframework.util.function.SingletonSupplier;
 import reactor.core.publisher.Mono;
 import reactor.core.publisher.MonoSink;
 
-/** Chooses among one service's instances by their weights, and reports how each answers. It rejects no request. */
+/**
+ * Chooses among one service's instances by their weights, and reports how each answers. The service ID is the service, and each
+ * instance is named {@code host:port}. A call is judged by its status and the time to its headers. No request is rejected, even
+ * if all instances are forced open. The application's filters for instances still apply.
+ *
+ * <p>Spring's own weights, such as 99 and 1 for a canary, are multiplied by breakerd's. The instances then take turns as in round
+ * robin, whatever their calls in flight, and only Spring's own rule decides where a retry goes. If a heavy instance is sick, the
+ * light ones get its calls.
+ */
 final class RouteLoadBalancer
     implements ReactorServiceInstanceLoadBalancer, LoadBalancerLifecycle<Object, Object, ServiceInstance> {
   /** Spring does not report every end, such as that by an {@link Error}. */

@@ -27,9 +27,12 @@
  * it records as a failure is reported with the kind {@code recorded_result}. In a policy's {@code exceptions}, the name
  * {@code resilience4j} matches all of these. An exception that resilience4j ignores is reported as ignored, and any other
  * exception as a success. A cancelled call is abandoned. A rejection by a breaker, bulkhead or rate limiter inside the call
- * does not count. A quiet or endless {@code Flux} does not delay recovery.
+ * does not count. A quiet or endless {@code Flux} does not delay recovery. A hang behind an outer timeout counts too,
+ * as when {@code timeout} follows {@code transformDeferred(CircuitBreakerOperator.of(breaker))}.
  *
  * <h2>Names</h2>
+ *
+ * <p>If two applications in one namespace have a breaker of the same name, the agent raises the notice {@code name_collision}.
  *
  * <p>In an invalid name, each slash, space and asterisk becomes {@code _}. A name over 200 bytes is shortened, and ends with a
  * hash. For the notice {@code name_collision}, an application is identified by {@code spring.application.name}, or else by its
@@ -43,6 +46,9 @@
  * call has failed or been rejected for 5 s, or for {@code waitDurationInOpenState} if that is shorter. A paused consumer
  * therefore resumes for a probe, even if all hosts are paused. Meters keep their names and tags, and the displayed thresholds
  * are the application's.
+ *
+ * <p>A message consumer may pause on {@code OPEN}, but the ramp can reject some messages when it resumes. If resilience4j's own
+ * breaker opens, the consumer still needs {@code automaticTransitionFromOpenToHalfOpenEnabled}.
  *
  * <h2>Asynchronous calls</h2>
  *
