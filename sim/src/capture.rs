@@ -4,6 +4,8 @@
 //! `layout` scales the hosts down, `graph` turns named callers into applications, and `text` writes the file.
 //!
 //! An agent before 0.1.1 cannot answer a capture. As a peer, its callers get equal rates, marked as assumed.
+//!
+//! A capture needs 15 s of traffic. Proxies and unnamed programs get no worker pool, so they never run out of threads.
 
 mod fetch;
 mod graph;

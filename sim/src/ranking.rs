@@ -1,4 +1,7 @@
 //! The result of a what-if: the requests that each fault loses, with and without breakerd. It is also the JSON document.
+//!
+//! A case that follows only from a value marked `# assumed` gets no rank, and the text marks a latency that equals an
+//! assumed timeout with `*`.
 
 use serde::Serialize;
 

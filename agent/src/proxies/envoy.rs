@@ -20,6 +20,11 @@
 //!
 //! An unreported probe fails, so a configuration without the logs must use the path `…/envoy/ask` instead of
 //! `…/envoy/acquire`. Only other clients or hosts can then close the breaker.
+//!
+//! A site's own upstream logs get the periodic lines too, unless they filter on the log type `UpstreamEnd`. Each
+//! instance's health check holds one of the agent's connections. Endpoint discovery over REST answers 503 after a start
+//! without the agent, and `x-envoy-degraded` leaves a recovering instance without probes. An ejection can move calls to
+//! a lower priority, or away from the instance of their hash. An aggregate cluster is a separate service.
 
 pub(crate) mod log;
 pub(super) mod otlp;

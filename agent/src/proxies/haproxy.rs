@@ -19,6 +19,11 @@
 //! applications or peers start lowers it at once.
 //!
 //! HAProxy's calls count as those of the agent's own user.
+//!
+//! A queue beside a dead server shows only after the mean latency has risen in three readings. If its timeouts have
+//! tripped the service by then, traffic returns at once, without the steps of `weights`. A call that hangs lowers its
+//! server's weight within 2 s. With `level user` or over 1,000 sessions, it counts only when it ends. The agent reads
+//! at most 10,000 servers and backends.
 
 mod checks;
 mod counters;

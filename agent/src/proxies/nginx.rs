@@ -18,6 +18,9 @@
 //! periodically gets calls.
 //!
 //! Since nginx never asks, a burst can exceed the number of probes, and a host forwards its first call to a service.
+//!
+//! With `grpc_pass` or unbuffered requests, latency includes the upload, so slow uploads can meet a slow-call
+//! condition. While a breaker is open, `try_files … =404` does not run. A truncated response counts by its status.
 
 mod gates;
 mod line;

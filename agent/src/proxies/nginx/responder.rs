@@ -8,6 +8,9 @@
 //! It is a process of its own, so that nginx does not wait for an agent that is busy or stopped.
 //!
 //! gRPC clients see `UNAVAILABLE`, but some streams see `UNKNOWN` or `INTERNAL`, as they do with a dead service.
+//!
+//! A site that lists both `X-Accel-Expires` and `Vary` in `proxy_ignore_headers` does cache rejections. If the agent's
+//! whole container is paused, the calls rejected in the next two seconds wait for `proxy_read_timeout`.
 
 use std::fs;
 use std::io::{self, ErrorKind};

@@ -1,6 +1,8 @@
 //! What the variables of format strings and the keys of JSON logs mean.
 //!
 //! Within a role, earlier names are preferred.
+//!
+//! Caddy's `duration` is read as seconds, so a log with `duration_format ms` needs `--log-format duration_ms=duration`.
 
 use super::field::{Field, Role, Unit};
 use super::shape::Shape;
