@@ -30,5 +30,6 @@ fn benchmark_demo_shows_the_result_of_each_scene() {
     let scenes: Vec<_> = ended.out.split("\n\n").skip(2).collect();
     assert_eq!(scenes.len(), results.len() + 1, "{}", ended.out);
     assert!(scenes.iter().zip(results).all(|(scene, result)| scene.contains(result)), "{}", ended.out);
+    assert!(!ended.out.contains("calls to search"), "{}", ended.out);
     assert!(ended.out.trim_end().ends_with("were rejected."), "{}", ended.out);
 }

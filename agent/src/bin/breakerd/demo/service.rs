@@ -34,10 +34,10 @@ pub(super) struct Flaky {
 impl Flaky {
     pub(super) async fn start() -> std::io::Result<Self> {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await?;
-        let (address, calls) = (listener.local_addr()?, Arc::new(AtomicU64::new(0)));
+        let (address, searches) = (listener.local_addr()?, Arc::new(AtomicU64::new(0)));
         let (condition, mut seen) = watch::channel(Condition::Well);
         let answer = move |Path(service): Path<String>| async move {
-            let odd = calls.fetch_add(1, Ordering::Relaxed) % 2 == 1;
+            let odd = service == "search" && searches.fetch_add(1, Ordering::Relaxed) % 2 == 1;
             let condition = seen.wait_for(|now| *now != Condition::CatalogHangs || service != "catalog").await;
             match (condition.as_deref(), service.as_str(), odd) {
                 (Ok(Condition::PaymentsFail), "payments", _)
