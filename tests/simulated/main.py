@@ -7,9 +7,9 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
+import comparison
 import known
 import plan
-import readme
 from runs import Result, Run, hunt_mutants, simulate
 
 KNOWN_FAILURES = Path("tests/simulated/known-failures.txt")
@@ -34,7 +34,7 @@ def main() -> str | None:
     parser.add_argument("selection", nargs="?", default="all", help="a tier or a scenario; by default, all runs")
     options = parser.parse_args()
 
-    figures = list(readme.figures(Path("README.md").read_text(encoding="utf-8")))
+    figures = list(comparison.figures(comparison.PAGE.read_text(encoding="utf-8")))
     release = [run for figure in figures for run in figure.runs] + plan.release()
     tiers = {"gate": plan.GATE, "release": release, "all": [*plan.GATE, *release, plan.MUTANTS]}
     selected = tiers.get(options.selection) or [run for run in tiers["all"] if run.scenario == options.selection]
@@ -49,7 +49,7 @@ def main() -> str | None:
     results |= run_all(options.program, plan.follow_ups(results))
     measured = [figure for figure in figures if all(run in results for run in figure.runs)]
     problems = [*known.differences(results, listed), *filter(None, (figure.difference(results) for figure in measured))]
-    print(f"== {len(results)} runs, {len(listed.keys() & results)} with known failures; {len(measured)} figures of the README")
+    print(f"== {len(results)} runs, {len(listed.keys() & results)} with known failures; {len(measured)} figures of the manual")
     advice = f"Repeat a run with `breaker-sim run RUN --fabric memory`. {KNOWN_FAILURES} lists the known failures."
     return "\n".join([*problems, advice]) if problems else None
 

@@ -1,10 +1,9 @@
-"""The list of known failures and the README's bounds reject what they should."""
+"""The list of known failures and the manual's bounds reject what they should."""
 
 import unittest
-from pathlib import Path
 
+import comparison
 import known
-import readme
 from runs import Result, seeds
 
 RUNS = seeds("systems", 3)
@@ -54,12 +53,10 @@ class Figures(unittest.TestCase):
             ("96", True, [0.96, 0.96, None], False),
         ]:
             results = {run: Result({}, {"metric": value}) for run, value in zip(RUNS, values, strict=True)}
-            difference = readme.Figure("row", number, is_percentage, "metric", RUNS).difference(results)
+            difference = comparison.Figure("row", number, is_percentage, "metric", RUNS).difference(results)
             self.assertEqual(difference is None, holds, values)
 
     def test_a_row_without_a_measurement_is_refused(self):
-        text = (
-            Path("README.md").read_text(encoding="utf-8").replace("\n| calls that", "\n| new | 1 | 2 | 3 | 4 |\n| calls that")
-        )
+        text = comparison.PAGE.read_text(encoding="utf-8").replace("\n| calls that", "\n| new | 1 | 2 | 3 | 4 |\n| calls that")
         with self.assertRaisesRegex(ValueError, "other rows"):
-            list(readme.figures(text))
+            list(comparison.figures(text))
