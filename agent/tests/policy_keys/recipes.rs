@@ -24,7 +24,10 @@ fn recipes(heading: &str, service: &str) -> Vec<String> {
 fn every_recipe_has_a_test() {
     let headings: Vec<&str> = PAGE.lines().filter_map(|line| line.strip_prefix("## ")).collect();
     // The queue consumer has no policy. The core's tests of jobs cover it.
-    assert_eq!(headings, [FIVE_FAILURES, DATABASE, RATE_LIMIT, MODEL_API, "A queue consumer", BATCH_JOB]);
+    let queue = "A queue consumer";
+    // The Python library's `test_recipes.py` runs these two.
+    let (optional, tenants) = ("Optional calls", "Tenants that fail independently");
+    assert_eq!(headings, [FIVE_FAILURES, DATABASE, RATE_LIMIT, MODEL_API, queue, optional, tenants, BATCH_JOB]);
     assert_eq!(PAGE.matches("```yaml").count(), 5);
 }
 
