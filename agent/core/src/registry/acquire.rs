@@ -8,6 +8,7 @@ use crate::admission::{self, Host, Located, Request, overdue};
 use crate::backlog::CallSource;
 use crate::breaker::state::StateKind;
 use crate::breaker::{Admission, Grant};
+use crate::calls::wait::WaitClass;
 use crate::name::SEGMENTS_MAX;
 use crate::outcome::{Call, Outcome};
 use crate::policy::{PolicyResolver, Rate, Recovery};
@@ -274,18 +275,21 @@ impl Registry {
             path.compare_with_siblings(&mut self.services, context.now);
         }
         let slot = path.slots()[0];
-        let would_reject = how == Admission::WouldReject;
-        let unenforced = would_reject.then(|| {
-            let is_restricted = refusing.contains(&true) || !self.is_only_rate_limited(path);
-            if is_restricted { Unenforced::Restriction } else { Unenforced::RateLimit }
-        });
+        let unenforced = if how != Admission::WouldReject {
+            None
+        } else if refusing.contains(&true) || !self.is_only_rate_limited(path) {
+            Some(Unenforced::Restriction)
+        } else {
+            // A rate limit would only delay a job.
+            (ask.source.wait.class != WaitClass::Job).then_some(Unenforced::RateLimit)
+        };
         self.update_backlogs(context.now, path, context.caller, |backlog, child, _| {
             backlog.record_source(context.now, ask.source);
             backlog.begin(context.now, 1, child);
         });
         let service = self.services.at_mut(slot);
         service.totals.granted += 1;
-        service.totals.would_reject += u64::from(would_reject);
+        service.totals.would_reject += u64::from(unenforced.is_some());
         // A probe that hangs must not hide a recovery. The limit on overdue calls paces those that follow it.
         let frees_slot = is_probe
             && ask.holder.is_connected()

@@ -2,13 +2,15 @@
 
 use std::time::Duration;
 
+use breaker_core::backlog::CallSource;
 use breaker_core::breaker::Admission;
 use breaker_core::breaker::state::{Action, StateKind};
+use breaker_core::calls::wait::{Wait, WaitClass};
 use breaker_core::outcome::Outcome::{Abandoned, Cancelled, Failure, Success};
 use breaker_core::policy::{Policy, Rate, RateLimit, Scope};
-use breaker_core::registry::Answer;
+use breaker_core::registry::{Answer, Ask};
 
-use crate::support::{Fixture, S, local_override, three_in_a_row};
+use crate::support::{CLIENT, Fixture, S, local_override, three_in_a_row};
 
 /// One call a second, with a burst of five.
 fn limited(depth: usize) -> Policy {
@@ -97,6 +99,22 @@ fn shadow_mode_marks_the_calls_that_it_would_reject() {
         let count =
             |how| answers.iter().filter(|answer| matches!(answer, Answer::Granted(of) if of.how == how)).count();
         assert_eq!([Admission::Allowed, Admission::WouldReject].map(count), [expected, 20 - expected]);
+    }
+}
+
+#[test]
+fn shadow_mode_does_not_count_jobs_as_rejected() {
+    for (class, expected) in [(WaitClass::Immediate, 15), (WaitClass::Job, 0)] {
+        let mut fixture = Fixture::new(Policy { enforce: Rate::percent(0), ..limited(1) });
+        let source = CallSource { wait: Wait { class, ..Wait::default() }, ..CallSource::default() };
+        for _ in 0..20 {
+            let ask = Ask { service: S, holder: CLIENT, timeout: None, is_picked: false, source };
+            assert!(matches!(
+                fixture.context(|registry, context| registry.acquire(context, ask)),
+                Ok(Answer::Granted(_))
+            ));
+        }
+        assert_eq!(fixture.registry.services().view(S).unwrap().totals.would_reject, expected, "{class:?}");
     }
 }
 
