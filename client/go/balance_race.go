@@ -3,7 +3,8 @@ package breakerd
 // Tries a name's addresses until one connects. A frozen pod still accepts TCP, so an attempt includes the TLS handshake.
 //
 // At first, a busy server looks like a frozen one. So the next attempt waits for twice the time that the latest connection
-// took, at least attemptDelay, and at most a third of the deadline. Earlier attempts keep running, and the first to finish wins.
+// took, or for attemptDelay if that is longer. It never waits for more than a third of the call's remaining time, unless two
+// handshakes are late (see busyWait). Earlier attempts keep running, and the first to connect wins.
 
 import (
 	"cmp"

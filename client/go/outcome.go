@@ -62,8 +62,10 @@ func (o Outcome) mayBeInterruption() bool {
 // WithOutcome wraps an error so that it counts as the given outcome, for example as [Ignored]. It returns nil if err is
 // nil. An outcome with an unknown result has no effect.
 //
-// An ignored outcome stays ignored, even if the policy counts its status. An error can carry only a positive Retry-After. For any
-// other to prevent a second attempt, return the response or use a [Transport].
+// An outcome that you mark as ignored stays ignored, even if the policy's exceptions list the error's status.
+//
+// A Retry-After prevents the second attempt of a repeatable call, but an outcome can express only a positive one. To
+// make a header such as "Retry-After: 0" prevent it too, return the response or use a [Transport].
 func WithOutcome(err error, outcome Outcome) error {
 	if err == nil {
 		return nil

@@ -19,7 +19,8 @@ import (
 // to work, run the guard, Allows and Wait in one goroutine, and sleep for the whole time that Wait returns. Calls
 // through a [Fake] earn no such retries.
 //
-// If an attempt makes several calls to the service, put one guard around them all.
+// If an attempt makes several calls to the service, put one guard around them all. Otherwise successful retries earn
+// no further ones.
 type Retries struct {
 	// Service is the service that is called. It is required.
 	Service *Service

@@ -52,7 +52,7 @@ import (
 // If Base has an [http.Transport.MaxConnsPerHost], requests can queue for a connection. That wait does not count
 // against the service, unless the service has stopped answering. In that case, a timeout in the queue counts with the
 // kind "pool_timeout". A call that times out after it has left the queue counts as abandoned if it spent more time in
-// the queue than with the service.
+// the queue than with the service. If Base is a wrapper, the queue is hidden, and the wait counts as the service's.
 //
 // Fallbacks and retries still treat these uncounted errors as failures.
 type Transport struct {
@@ -80,8 +80,10 @@ type Transport struct {
 	// registered for HTTP, a retired HTTP/2 connection gets one last call. A request through a proxy is guarded, but
 	// not balanced.
 	//
-	// If Base is a wrapper, give it an [*http.Transport] of its own. A request that bypasses Balance can fail if it meets a
-	// connection just as that is retired. A draining HTTP/2 connection does not count towards MaxConnsPerHost.
+	// If Base is a wrapper, give it an [*http.Transport] that nothing else uses. Otherwise, a request that bypasses
+	// Balance can fail if it takes a connection just as that is retired.
+	//
+	// A retired HTTP/2 connection that is finishing its calls does not count towards MaxConnsPerHost.
 	Balance bool
 	// Repeatable gives a request a second attempt as [Service.Repeatable] describes, and implies Balance. It applies to
 	// GET, HEAD and OPTIONS requests without a body, and to requests that [WithRepeatable] marks. An upgrade is never
@@ -93,7 +95,8 @@ type Transport struct {
 	// the host have reached [http.Transport.MaxConnsPerHost]. The hooks of httptrace run for both attempts, possibly at
 	// the same time.
 	//
-	// Second attempts keep their own connections, which do not count towards MaxConnsPerHost.
+	// If Base is cloned, second attempts keep their own connections, which do not count towards MaxConnsPerHost. With a
+	// wrapper as Base, a second attempt may wait in the same pool as the first.
 	Repeatable bool
 }
 

@@ -153,6 +153,8 @@ impl Client {
     /// capacity is short, and its retries need no budget. Dropping the future ends the wait, and so does the task's
     /// deadline, early enough for the call to complete. Beyond 100,000 waiting calls, further ones are rejected at
     /// once. Waiting calls are also rejected if the background task stops.
+    ///
+    /// An enclosing guard of another service counts the wait as its own call's latency.
     #[must_use]
     pub fn with_wait(self, wait: Duration) -> Self {
         Self { wait_us: micros(wait.min(WAIT_MAX)), ..self }
@@ -160,7 +162,10 @@ impl Client {
 
     /// Tells the agent that this process implements `service`, under the name that its callers use. The agent uses this
     /// to find the root cause of an outage. It is cheap enough to call for every request. Invalid names, and those
-    /// after the first 64, are ignored.
+    /// after the first 64, are ignored. A client without a service name appears as a caller under the first one.
+    ///
+    /// The agent does not know which handler made a call. So if two services of one program fail together, both get the
+    /// same cause. A service that the program also calls, as a proxy does, gets no cause from that program.
     pub fn serves(&self, service: &str) {
         self.shared.served.add(service);
     }

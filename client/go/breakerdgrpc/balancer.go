@@ -20,7 +20,8 @@ import (
 //
 // The policy chooses among gRPC's ready endpoints as [breakerd.Choose] does, and names each endpoint after its first
 // address. A call counts once for its service, and each of its attempts counts for the weight of the endpoint that it
-// used. Calls that do not go through the [Interceptors] are balanced by round robin.
+// used. gRPC's own retries prefer another endpoint. Calls that do not go through the [Interceptors] are balanced by
+// round robin.
 const BalancerName = "breakerd"
 
 func init() {

@@ -27,7 +27,9 @@ export interface AgentOptions extends WaitOptions {
    *
    * A request through a proxy is guarded, but not balanced. The client logs the first such request.
    *
-   * A stalled TLS handshake waits for your timeout. The option `localAddress` turns off tests.
+   * A request whose TLS handshake stalls waits for your timeout. Avoided addresses are not tested if you set
+   * `localAddress`, because Node then does not go on to another address. The same applies to your own `lookup` if you
+   * also set `family`, or turn off `autoSelectFamily`.
    */
   readonly balance?: boolean | undefined;
 }
@@ -47,13 +49,17 @@ const guards = new WeakMap<object, { readonly add: Pool["addRequest"]; readonly 
  * in that error, and in the errors that wrap it.
  *
  * A request gets its permit before it queues for a socket under `maxSockets`. The time in that queue is not part of its
- * latency, and a queued request counts as hanging only while the service's other calls get no answer.
+ * latency, and a queued request counts as hanging only while the service's other calls get no answer. A trip does not
+ * end the wait in that queue.
  *
- * A trip does not end that wait. A redirect to another service, or one that a hook delays, is a separate call.
+ * A redirect to another service, or one that a hook delays, is a separate call.
  *
  * If an SDK's error keeps only the message of a rejection, as Elasticsearch's does, put a `guard` of the same service
  * around the SDK's call. got and the AWS SDK give no reason when a signal ends a request, so `AbortSignal.timeout`
- * counts as a cancellation. axios refuses `proxy: false` for a guarded `http.Agent` that has `proxyEnv`.
+ * counts as a cancellation.
+ *
+ * axios starts its `timeout` only once it has a socket, unless `maxRedirects` is 0. It refuses `proxy: false` for a
+ * guarded `http.Agent` that has `proxyEnv`.
  */
 export function guardAgent<A extends Agent>(client: Client, agent: A, options: AgentOptions = {}): A {
   if (!hasMethod(client, "service")) throw new TypeError("guardAgent needs a Client as its first argument");

@@ -85,8 +85,8 @@ export interface FetchOptions extends WaitOptions {
    * its connection. A failed response is then repeated only if it is under 16 KB or has arrived in full, because it
    * could otherwise hold the last connection that they have.
    *
-   * A streamed body, and that of a `Request`, are sent only once. If your `signal` ends the second attempt, you get its
-   * reason instead of the first response, whose body it has aborted.
+   * If your `signal` ends the second attempt, it also aborts the body of the first response. You then get the signal's
+   * reason instead of that response.
    */
   readonly repeatable?: boolean | undefined;
 }

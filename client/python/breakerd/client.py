@@ -118,7 +118,8 @@ class Client:
     such as `max_concurrent` or `rate_limit`. It may be `math.inf`. Waiting calls proceed in order of arrival. A call gets the
     usual rejection or fallback when its wait expires, or at once if 100,000 calls are already waiting. A call's latency and
     the policy's timeout start after the wait. A cancellation, an interrupt or Celery's soft time limit ends the wait, and no
-    outcome is reported. `close` rejects the calls that are using their `wait`.
+    outcome is reported. `close` rejects the calls that are using their `wait`. An enclosing guard of another service counts
+    the wait as latency.
 
     Threads, monkey-patched greenlets, and the tasks of asyncio and Trio can wait. A task needs a guard of an `async def`,
     `acquire_async` or an asynchronous adapter (httpx, aiohttp or `grpc.aio`): a synchronous call in an event loop does not
@@ -262,6 +263,10 @@ class Client:
         """Tells the agent another name that callers use for this process, so that it can find where an outage began.
 
         This method never blocks, and is cheap enough to call for every request. Only the first 64 valid names are reported.
+        A client without a service name appears as a caller under the first one.
+
+        The agent does not know which handler made a call. So if two services of one program fail together, both get the same
+        cause. A service that the program also calls, as a proxy does, gets no cause from that program.
         """
         names = self._served_names
         if name in names:

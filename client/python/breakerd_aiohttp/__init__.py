@@ -16,17 +16,17 @@ after about a minute. If the host name has several addresses, the connector orde
 address that it avoids. A request through a proxy is guarded but not balanced.
 
 `balance` has its own DNS cache with the same options, so traces see a lookup for each new connection, and no cache events. A
-retired connection is closed when a request next takes it, so traces see a reuse before its replacement. A test replaces a kept
-connection. A server that freezes in a TLS handshake holds that call until `sock_connect` expires.
+retired connection is closed when a request next takes it, so traces see a reuse before its replacement. The test of an avoided
+address replaces a kept connection. If a server freezes in a TLS handshake, the call waits until `sock_connect` expires.
 
 A large body that is neither read nor released keeps its permit. A body that stalls counts only once its reader gives up, and a
 stream's cancelled read counts once the stream is closed. A `total` timeout while connecting, or while the program reads
 `response.content`, counts as a cancellation. A redirect is a separate call if a trace or another middleware yields before
 aiohttp follows it.
 
-An upload of over 1 MiB has no latency, and its cancellation does not count, so a hang shows only at its timeout. An upload from
-an iterable or a pipe has no latency either. Its source may fail or stall, so only a status, a failure to connect and a lost
-connection count.
+An upload of over 1 MiB reports no latency, and its cancellation does not count, so a hang shows only at its timeout. An upload
+from an iterable or a pipe reports no latency either. Its source may fail or stall, so only a status, a failure to connect and a
+lost connection count.
 """
 
 from __future__ import annotations

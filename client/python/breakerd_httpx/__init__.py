@@ -16,7 +16,8 @@ timeouts start after the wait.
 `balance` retires a connection, so that it is not reused, after a failure, a 429 or a timeout, when its address is an outlier,
 and after about a minute. A cancelled call retires its connection if it has waited twice as long as the slowest recent
 successes. If the host name has several addresses, a new connection chooses among them by weight, and tries another address if
-one fails or does not respond. With HTTP/2, the concurrent calls of an async client use up to six connections.
+one fails or does not respond. With HTTP/2, the concurrent calls of an async client use up to six connections. A busy
+HTTP/2 connection keeps getting calls while `max_connections` leaves no room to replace it.
 
 With your own pool class, network backend, `uds` or `create_connection`, `balance` retires connections but does not choose
 their addresses. A request is guarded but not balanced if it goes through a proxy, a mock or a wrapper of the transport, or if
@@ -27,9 +28,9 @@ httpcore's private names differ from those of version 1.0.3. Each case is logged
 timeout. An async client also repeats it when it takes unusually long. The read timeout covers both attempts until the response
 begins.
 
-A request with `files` is not repeated. Each redirect can get its own second attempt. That attempt needs a free connection,
+A request with `files` is not repeated. Each redirect can get its own second attempt. A second attempt needs a free connection,
 because a failed response keeps its connection until the call ends. Through a proxy or a wrapper of the transport, it may use
-the same connection. A busy HTTP/2 connection keeps getting calls while `max_connections` leaves no room to replace it.
+the same connection as the first.
 
 Host names are in lower case, without the scheme's default port. If `key` raises or returns an invalid name, the request
 counts for its host, and that is logged once a minute. A redirect to another service, or one that is not followed, is a
@@ -38,9 +39,10 @@ success. Set `verify` and `http2` on the inner transport: `BreakerTransport(clie
 A call ends when its response has been read or reading fails, even with `stream()`. 5xx is a failure, 429 is throttled, and
 other 4xx are ignored. A download that is closed, dropped or cancelled while data arrives is a success. An error in the
 caller's own source of an upload is not counted. Nor is a reset or close before the response, on a connection that was idle for
-a second. Time spent waiting for a free connection under `max_connections` does not count as the service's latency.
+a second. Time spent waiting for a free connection under `max_connections` does not count as the service's latency,
+unless a wrapper of the transport hides that wait.
 
-A wrapper of the transport hides that wait. In an async client, a silent DNS server counts as a timeout of the service.
+In an async client, a silent DNS server counts as a timeout of the service.
 """
 
 from __future__ import annotations

@@ -28,9 +28,9 @@ version 2. Each case is logged once.
 `breakerd.repeatable` to mark other requests as repeatable. The extra attempt follows a failure other than a timeout, once any
 `max_retries` are used up, and gets the rest of the read timeout.
 
-That attempt is not retried, and each redirect can get its own. It needs a free connection, because a failed response keeps its
-connection until the call ends. Through a proxy, it may use the same connection. With both a proxy and `pool_block`, there is
-no second attempt.
+urllib3 does not retry the extra attempt, and each redirect can get one. It needs a free connection, because a failed response
+keeps its connection until the call ends. Through a proxy, it may use the same connection as the first. With both a proxy and
+`pool_block`, there is no extra attempt.
 
 Host names are in lower case, without the scheme's default port. If `key` raises or returns an invalid name, the request
 counts for its host, and that is logged once a minute. A redirect to another service, or one that is not followed, is a

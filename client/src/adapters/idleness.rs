@@ -4,8 +4,10 @@
 //! A connection is known from its first response. With HTTP/2, a burst takes one idle connection, and its loss excuses
 //! all those calls. It excuses no much later call, whose connection can only have the same key by chance.
 //!
-//! A service's own resets pass for such losses if its calls come over a second apart. If it resets all calls, those on
-//! new connections still trip its breaker.
+//! If a service's calls come over a second apart, its own resets are mistaken for the loss of an idle connection, even
+//! in the middle of a response's headers. If it resets all calls, those on new connections still trip its breaker.
+//!
+//! Retries and fallbacks treat an excused loss as a failure. An enclosing guard of another service counts it as one.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -50,9 +50,8 @@ use crate::wire::{CallReport, Outcome};
 /// reqwest-retry does not retry it. reqwest follows redirects below the middleware, so they count for the first host.
 ///
 /// If the connection is reset or closed before the response, that does not count as a failure if the connection had
-/// been idle for a second since an earlier response. The caller still gets the error.
-///
-/// The tower layers count such a loss as a failure.
+/// been idle for a second since an earlier response. The caller still gets the error. The tower layers, in contrast,
+/// count such a loss as a failure.
 #[derive(Clone)]
 pub struct BreakerMiddleware {
     client: Client,

@@ -2,11 +2,11 @@
 //!
 //! A call is bad if it fails, gets a 429 or times out, or is cancelled while it hangs. It hangs once it has waited
 //! twice as long as the slowest recent successes. A token bucket limits the retirements, so that a service that fails
-//! everywhere gets few further handshakes. Without a token, a connection is retired only on two signs:
+//! everywhere gets few further handshakes. Without a token, a connection is retired only if both of these hold:
 //!
-//! - It has had more bad calls in a row than chance explains. One or two are enough if connections that work keep
-//!   working. If 30 % of the calls fail on every connection, it takes six.
-//! - New connections work. Each one whose first call succeeds allows the next five retirements.
+//! - It has had more bad calls in a row than chance explains. One or two are enough if a call rarely fails after a
+//!   success on its connection. If 30 % of the calls fail on every connection, it takes six.
+//! - New connections work. Whenever the first call of one succeeds, the allowance is reset to five retirements.
 //!
 //! The other connections stay in use, and are judged again at their next bad call.
 

@@ -27,7 +27,7 @@ impl Service {
     /// are healthy according to the calls of the whole cluster, and those with fewer of this client's calls in flight.
     ///
     /// `make` runs at most once. After a failure, the task's next choice prefers another instance. The list may change
-    /// with each call.
+    /// with each call. To use a fallback, call this method inside the function that has the fallback.
     ///
     /// # Errors
     /// As for [`Self::call`]. The call is rejected only if the service or every instance rejects it, or with the code

@@ -7,6 +7,8 @@
 //! The agent's configuration can choose a service's fallback ([`WithFallback::or_policy`]). A degraded function must
 //! be added in code.
 //!
+//! The library decides whether a call has failed, so the policy's `exceptions` and `ignore` do not affect fallbacks.
+//!
 //! ```no_run
 //! use std::time::Duration;
 //!

@@ -1,7 +1,10 @@
 //! The retry budget of one service: a tenth of its calls, plus a small initial allowance.
 //!
-//! It holds ten retries. The agent suspends it while the breaker rejects or limits calls, while it tolerates failures
-//! that have reached the threshold for a trip, and while over a third of the calls have been slow or have failed.
+//! It holds ten retries. The agent suspends it while the service is in clear trouble:
+//!
+//! - The breaker rejects or limits calls.
+//! - The breaker tolerates failures that have reached the threshold for a trip.
+//! - The service has a warning, as when over a third of its calls have been unusually slow or have failed.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 

@@ -1,9 +1,10 @@
 //! Retries beyond the budget, which a service earns while retries of its quick failures succeed.
 //!
 //! While over a fifth of the recent retries succeed, each successful call earns another, up to ten. Otherwise it takes
-//! fifty successes to earn one, which shows whether retries help again. They do not pay for the signs of an overload:
-//! 429, 503, `RESOURCE_EXHAUSTED` and `UNAVAILABLE`. They stop after ten failures in a row, and while the breaker is
-//! not closed.
+//! fifty successes to earn one. Those few retries serve to find out whether retries help again.
+//!
+//! Earned retries are not spent on the signs of an overload: 429, 503, `RESOURCE_EXHAUSTED`, `UNAVAILABLE` and any
+//! `Retry-After`. Nor are they spent after ten failures in a row, or while the breaker is not closed.
 //!
 //! Every library checks its copy with `tests/data/retry_vectors.json`.
 

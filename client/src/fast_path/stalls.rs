@@ -2,6 +2,9 @@
 //!
 //! While other streams still answer, a stalled one holds its worker unnoticed until the first stall has timed out. If a
 //! server ends its quiet subscriptions at intervals, the caller's read timeout must be longer than that interval.
+//!
+//! A stream that has flowed for 5 s is already a success, even as a probe. If a service's streams stall later than
+//! that, they hold their workers unnoticed, and its breaker can close during the outage.
 
 use std::time::Duration;
 

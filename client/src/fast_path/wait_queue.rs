@@ -1,4 +1,7 @@
 //! The calls that wait for a permit of one name. `agent/docs/internals/lines.md` specifies the rule for all libraries.
+//!
+//! A call joins the queue only once it is refused. So calls that arrive within one round trip to the agent can change
+//! their order.
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;

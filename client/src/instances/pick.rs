@@ -1,8 +1,10 @@
 //! The rule that picks an entry of a list.
 //!
-//! An instance that answers every call with a quick 404 keeps its weight, and would always be the least busy one.
-//! Libraries then choose at random, but only while no other weight is reduced. A process whose calls still hang at a
-//! repaired instance takes it for busy until those calls end.
+//! An instance that answers every call with a quick 404 keeps its weight, and would always be the least busy one. The
+//! agent then tells the libraries to choose at random. It does so only while no weight is reduced, because a random
+//! choice also ignores the weights.
+//!
+//! If a process's calls still hang at a repaired instance, that instance looks busy to it until those calls end.
 
 use rand::{Rng, RngExt};
 

@@ -1,4 +1,6 @@
 //! Maps the keys of resilience4j 2.4, and its defaults, to those of a policy.
+//!
+//! `client/java/README.md` has a table of the main keys for users.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

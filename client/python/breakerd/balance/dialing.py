@@ -1,10 +1,11 @@
 """Chooses the address of a new connection, and the next one if that fails. An attempt includes the TLS handshake.
 
-At first, a busy server looks like a frozen one. Async clients overlap their attempts, but synchronous ones must give one up
-to try the next. They do that early for only one handshake, and return to it if the other addresses refuse. So when a healthy
-service's handshakes become slow, one connection is delayed, and no call fails. But a call with a short timeout can fail if it
-tries two frozen pods in a row. As in the plain client, the timeout applies to each address, so connecting can take up to about
-twice as long.
+At first, a busy server looks like a frozen one. Async clients overlap their attempts, but a synchronous client must give up one
+attempt to start the next. It gives up only the first slow handshake quickly, and tries that address again if the others refuse.
+So when a healthy service's handshakes become slow, one connection is delayed, and no call fails. However, a call with a short
+timeout can fail if it tries two frozen pods in a row.
+
+As in the plain client, the timeout applies to each address. Connecting can therefore take up to about twice the timeout.
 """
 
 from __future__ import annotations

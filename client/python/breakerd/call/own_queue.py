@@ -3,9 +3,13 @@
 They do not wait for the service, so the agent must not take them for a hang. But a small pool would then hide a real one.
 So they are in flight while the service stalls: a call has left the queue, and the service has been silent.
 
-Event streams do not end that silence, because they can keep flowing through a hang. A download does, so a hang beside one shows
-only at the calls' timeouts. A wait for a free stream of an HTTP/2 connection is the service's time. A queued call that has a
-permit from the agent, as under `max_concurrent`, is always in flight.
+Event streams do not end that silence, because they can keep flowing through a hang. A download does end it. While one flows,
+queued calls are not in flight, so a hang of the other calls shows only at their timeouts. A wait behind streams, or behind
+another service's calls, is never taken for a hang.
+
+A wait for a free stream of an HTTP/2 connection counts as the service's time. A queued call that has a permit from the agent,
+as under `max_concurrent`, is always in flight. Every queued call holds its worker, so with a stated number of workers, the
+reserve applies to a long queue.
 """
 
 from __future__ import annotations

@@ -47,7 +47,16 @@ impl BreakerMiddleware {
     ///
     /// `configure` must return the builder that it is given, which has the resolver that chooses addresses. With
     /// another builder or resolver, the client still replaces connections, but cannot choose their addresses. Pass your
-    /// own resolver to [`BalancedClientBuilder::dns_resolver`].
+    /// own resolver to [`BalancedClientBuilder::dns_resolver`]. With a proxy, connections are also only replaced.
+    ///
+    /// Set `connect_timeout`, which reqwest divides among a name's addresses. If a host has lost all its clients before
+    /// the next one is ready, its requests are guarded but not balanced in the meantime.
+    ///
+    /// Above 16 parallel HTTP/1.1 calls, a client has several connections, which are replaced together. Behind one
+    /// virtual address, one of the replacements then often reaches the sick instance again. Give such a caller a name
+    /// that resolves to the instances' own addresses.
+    ///
+    /// [`crate::testing::FakeAgent`] guards the service, but knows nothing of its single addresses.
     ///
     /// ```no_run
     /// # use std::time::Duration;

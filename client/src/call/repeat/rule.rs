@@ -1,9 +1,13 @@
 //! Decides whether a call gets its second attempt, and records what came of it. `agent/docs/repeating.md` has the rule.
 //!
-//! A late call can spend only from the general retry budget, and also needs credit, which wins and successes earn. If
-//! its second attempt is denied, it asks again each time that its age has doubled. While the instances are full, the
-//! share of calls that ignores the weights is not repeated. The trickle to a failing primary is never late, because a
-//! primary that is slower than its backup could otherwise never show that it has recovered.
+//! A late call can spend from the retry budget, but not from the earned retries. It also needs credit, which successful
+//! calls and winning second attempts earn. If its second attempt is denied, it asks again whenever its age has doubled.
+//!
+//! While the instances are full, the agent lets a share of the calls ignore the weights. The same share of the second
+//! attempts is denied.
+//!
+//! The trickle of calls to a failing primary is never late. Otherwise, a primary that is slower than its backup could
+//! never show that it has recovered.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};

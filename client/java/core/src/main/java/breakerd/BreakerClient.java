@@ -53,8 +53,8 @@ public class BreakerClient implements AutoCloseable {
   /**
    * Creates a client that keeps slow services from taking the application's last workers.
    *
-   * <p>Virtual threads are a pool of 10,000 workers, unless the server has a smaller one. Clients with the same number of workers
-   * share their count of calls.
+   * <p>Unless the number of workers is set, asynchronous calls and calls on virtual threads share a pool of 10,000 workers.
+   * Clients with the same number of workers share their count of calls.
    *
    * @param workers the number of requests that the program serves at once, such as its number of threads, up to 1,000,000. Zero
    *     selects {@code $BREAKERD_WORKERS}. State the size of a connection pool with {@link Service#withPool} instead

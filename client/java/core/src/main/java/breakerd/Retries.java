@@ -14,7 +14,8 @@ import java.util.concurrent.TimeUnit;
  *
  * <p>Retry only calls that may be repeated: reads, or writes with an idempotency key.
  *
- * <p>If an attempt makes several calls to the service, put one guard around them all.
+ * <p>If an attempt makes several calls to the service, put one guard around them all. Otherwise successful retries earn no
+ * further ones.
  *
  * <p>If the service's {@linkplain Service#withWait wait} exceeds three seconds, neither the breaker's state nor the budget ends
  * the retries, because the agent paces each attempt.

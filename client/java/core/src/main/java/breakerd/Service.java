@@ -32,7 +32,8 @@ import java.util.function.Supplier;
  *
  * <p>A fallback provides the result if a call is rejected or fails. Exceptions that do not count against the service,
  * such as a 404 or an interruption, are thrown as they are, and so is an {@link Error}. A failed result, such as a response
- * with the status 503, is returned, unless a {@link PolicyFallback} answers.
+ * with the status 503, is returned, unless a {@link PolicyFallback} answers. The policy's {@code exceptions} and
+ * {@code ignore} do not affect fallbacks.
  */
 public final class Service {
   private static final Warning UNCLASSIFIED = new Warning();
@@ -83,7 +84,7 @@ public final class Service {
    * <p>The rule is not called for rejections. If it throws, or returns an outcome whose result is null, the default
    * classification applies to that call, and the client logs that once a minute. Fallbacks, retries and enclosing guards act on
    * the outcome that the rule gives an exception. The rule cannot withdraw a failure that an inner guard or the HTTP
-   * interceptor has already counted.
+   * interceptor has already counted. {@link Outcome#IGNORED} stays ignored, even if the policy lists the call's status.
    */
   public Service classify(OutcomeClassifier rule) {
     Objects.requireNonNull(rule);
@@ -131,7 +132,8 @@ public final class Service {
    *
    * <p>Waiting calls proceed in order of arrival. Calls whose wait exceeds three seconds are jobs, and have their own queue. A
    * call gets the usual rejection or fallback when its time is up, when the client is closed, or if the client has 100,000
-   * waiting calls. Its latency and the policy's timeout start after the wait.
+   * waiting calls. Its latency and the policy's timeout start after the wait, but an enclosing guard of another service counts
+   * the wait as latency.
    *
    * <p>A blocking call holds its thread, so it does not wait on an {@linkplain EventLoops event loop}. If the thread is
    * interrupted, {@code call} throws {@link InterruptedException}. The other methods throw {@code CancellationException}, and the
@@ -166,8 +168,9 @@ public final class Service {
    * that loses the race is cancelled. The second attempt starts on a thread of the library, and must not block that thread. It
    * keeps its enclosing guards, request scope and context class loader. For other thread-local values, wrap the function.
    *
-   * <p>If the future is shared, return a {@code copy()} of it. Cancelling the future of {@code supplyAsync} neither stops its
-   * task nor lets the library see its result. If that result needs closing, return the future's {@code minimalCompletionStage()}.
+   * <p>Because the loser's future is cancelled, return a {@code copy()} of a future that other code shares. Cancelling the
+   * future of {@code supplyAsync} neither stops its task nor lets the library see its result. If that result needs closing,
+   * return the future's {@code minimalCompletionStage()}.
    */
   public Service repeatable() {
     return new Service(agent, name, isAsynchronous, gate, classifier, maxWaitNanos, choice, continued, true);

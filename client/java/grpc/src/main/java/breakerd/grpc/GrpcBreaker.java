@@ -25,6 +25,9 @@ import java.util.function.BiFunction;
  * cancellation ends the wait for a permit. A rejection has the status {@code UNAVAILABLE}, with the
  * {@link breakerd.RejectedException} as its cause.
  *
+ * <p>Finish your calls before you shut a channel down. Those that still wait for a permit or an earlier interceptor fail with
+ * {@code UNAVAILABLE}, and do not count against the service.
+ *
  * <p>A stream may never end, so it counts as a success if it is still open a second after its headers have arrived. Its latency
  * is the time until the headers. The policy's timeout applies only to unary calls. A cancelled upload and an oversized message
  * do not count.

@@ -29,8 +29,8 @@ import org.apache.hc.core5.http.HttpRequest;
  *
  * <p>A call's latency includes the pauses of the client's own retries, but not its wait for the pool. That wait and its
  * {@code ConnectionRequestTimeoutException} count only while the service owes a response and is silent. A reset or close before
- * the response does not count if the connection was idle for a second. A request that the closing of its client interrupts is a
- * failure, unless the client retries it.
+ * the response does not count if the connection was idle for a second. If closing the client interrupts a request, that counts
+ * as a failure, unless the client retries it.
  */
 public final class HttpClientBreaker {
   private final BreakerClient client;
@@ -64,9 +64,11 @@ public final class HttpClientBreaker {
    * Returns a breaker that also retires bad connections. To let it also avoid sick addresses and test them again, give its
    * {@link #resolver} to the connection manager.
    *
-   * <p>The client shows a connection only after its request. So an old or avoided connection gets one more call, and a hang
-   * counts for its address only when it ends. A test closes a kept connection, so a failed lookup can then fail its request. A
-   * {@code ConnectionReuseStrategy} that ignores {@code Connection: close} keeps retired connections.
+   * <p>The adapter learns which connection a request has used only afterwards. So a connection that is too old, or leads to an
+   * avoided address, gets one more call. For the same reason, a hanging call counts for its address only when it ends.
+   *
+   * <p>To test an avoided address, a request closes a kept connection and opens another, so it can fail if the name lookup fails.
+   * A {@code ConnectionReuseStrategy} that ignores {@code Connection: close} keeps retired connections.
    */
   public HttpClientBreaker balance() {
     return new HttpClientBreaker(client, name, HttpBalancer.ofProcess());

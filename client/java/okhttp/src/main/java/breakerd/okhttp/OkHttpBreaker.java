@@ -19,14 +19,15 @@ import okhttp3.Response;
  * service. If {@code newCall} runs inside a guard, the enqueued call shares that guard's permit, unless the guarded client was
  * later copied with another {@code EventListener}.
  *
- * <p>An SDK that creates the call on another thread, as MinIO's does for uploads, makes it count twice under an outer guard, and
- * take two slots of {@code max_concurrent}.
+ * <p>An SDK may call {@code newCall} on another thread, as MinIO's does for uploads. Under an outer guard, such a call counts
+ * twice, and takes two slots of {@code max_concurrent}.
  *
  * <p>The cache still answers while the breaker is open. A WebSocket is guarded until it opens. A cancellation does not end a wait
  * for a permit. A failure to connect does not count after a redirect to another service, or after a 401.
  *
- * <p>A reset or close before the response does not count if the connection was idle for a second. OkHttp shows neither the calls
- * of an unguarded client on the same pool, nor headers that break off, so such resets may not count either.
+ * <p>A reset or close before the response does not count if the connection was idle for a second. The adapter cannot see that an
+ * unguarded client on the same pool has used the connection, or that a response's headers have begun to arrive. It may therefore
+ * excuse a reset in those cases too.
  */
 public final class OkHttpBreaker {
   private final BreakerClient client;
@@ -68,9 +69,12 @@ public final class OkHttpBreaker {
    * weight, and occasionally tests an address that it avoids. This needs access to some private fields of OkHttp. If those
    * fields differ or are inaccessible, the breaker logs that once, and guards requests without balancing them.
    *
-   * <p>An old or avoided connection gets one last request, and a WebSocket's connection is not retired. A test has 1 s to
-   * connect, unless it is the first call to its name. A hanging HTTP/2 server is left within seconds only if the name has several
-   * addresses and many calls wait for their headers. Otherwise that takes until the first timeout.
+   * <p>A connection that is too old, or leads to an avoided address, gets one last request. A WebSocket's connection is not
+   * retired. The test of an avoided address has 1 s to connect, unless it is the first call to its name. A request through a
+   * proxy is guarded, but not balanced.
+   *
+   * <p>Calls leave a hanging HTTP/2 server within seconds only if the name has several addresses, and many calls wait for their
+   * headers. Otherwise they stay until the first timeout.
    */
   public OkHttpBreaker balance() {
     return new OkHttpBreaker(client, name, Connections.areSupported());

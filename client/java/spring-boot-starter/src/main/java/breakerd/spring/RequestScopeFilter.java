@@ -16,8 +16,8 @@ import org.springframework.web.context.request.async.WebAsyncUtils;
 
 /**
  * Gives each request a {@link RequestScope} until its response ends, including a {@code Callable} or a
- * {@code StreamingResponseBody}. The error page of a blocking request has its own. A scope does not affect resilience4j's own
- * breaker, or its operator and futures on an event loop.
+ * {@code StreamingResponseBody}. The error page of a blocking request has its own. A scope does not affect the decisions of
+ * resilience4j's own breaker. Nor does it apply to calls on an event loop that use resilience4j's operator or return a future.
  */
 final class RequestScopeFilter implements Filter {
   private static final String SCOPE = RequestScope.class.getName();

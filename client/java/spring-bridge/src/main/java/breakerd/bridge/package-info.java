@@ -18,7 +18,8 @@
  *       breaker. Until that breaker is closed again, the agent counts no call, and none of the agent's limits applies.
  *   <li>When the application closes its breaker, this process is exempt from the agent's trip until the agent's breaker closes,
  *       or the application's thresholds are exceeded. Without an entry, ten failures in a row also end the exemption. If a call
- *       has failed in the last minute, the exemption also covers a trip that begins within the next 10 s.
+ *       has failed in the last minute, the exemption also covers a trip that begins within the next 10 s. Limits and overrides
+ *       still apply.
  * </ul>
  *
  * <h2>Outcomes</h2>
@@ -27,8 +28,11 @@
  * it records as a failure is reported with the kind {@code recorded_result}. In a policy's {@code exceptions}, the name
  * {@code resilience4j} matches all of these. An exception that resilience4j ignores is reported as ignored, and any other
  * exception as a success. A cancelled call is abandoned. A rejection by a breaker, bulkhead or rate limiter inside the call
- * does not count. A quiet or endless {@code Flux} does not delay recovery. A hang behind an outer timeout counts too,
- * as when {@code timeout} follows {@code transformDeferred(CircuitBreakerOperator.of(breaker))}.
+ * does not count. A quiet or endless {@code Flux} does not delay recovery.
+ *
+ * <p>A hanging call also counts if a timeout outside the breaker cancels it, as when {@code timeout} follows
+ * {@code transformDeferred(CircuitBreakerOperator.of(breaker))}. Listing a status such as {@code http_402} in a policy's
+ * {@code exceptions} does not make a call count that resilience4j has ignored.
  *
  * <h2>Names</h2>
  *
@@ -45,7 +49,7 @@
  * calls between probes. It appears as {@code HALF_OPEN} after a successful probe. It also does when a probe is possible and no
  * call has failed or been rejected for 5 s, or for {@code waitDurationInOpenState} if that is shorter. A paused consumer
  * therefore resumes for a probe, even if all hosts are paused. Meters keep their names and tags, and the displayed thresholds
- * are the application's.
+ * are the application's. The failure rate reads -1 if the agent's breaker opens before resilience4j has seen enough calls.
  *
  * <p>A message consumer may pause on {@code OPEN}, but the ramp can reject some messages when it resumes. If resilience4j's own
  * breaker opens, the consumer still needs {@code automaticTransitionFromOpenToHalfOpenEnabled}.
@@ -67,6 +71,7 @@
  * <h2>Spring Cloud without resilience4j</h2>
  *
  * <p>The bridge's own factories classify exceptions as {@link breakerd.Outcome#ofException} does, and run the fallback for
- * every exception. A rejection is a {@link breakerd.RejectedException}.
+ * every exception. A rejection is a {@link breakerd.RejectedException}. The reactive Spring Cloud Gateway does not accept
+ * these factories, because it requires resilience4j's.
  */
 package breakerd.bridge;
