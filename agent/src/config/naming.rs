@@ -1,4 +1,7 @@
 //! Resolves a caller's name for a service to the agent's full name, which includes the namespace.
+//!
+//! The name of the service that a program provides is resolved in the same way. So a root cause can be traced from one
+//! namespace into another only if the service at which the calls cross is `shared`.
 
 use std::borrow::Cow;
 use std::sync::Arc;

@@ -2,6 +2,9 @@
 //!
 //! Code that enforces a limit only counts. The counters and the sizes of the tables are sampled here at each publish,
 //! so at least once a second. A notice outlasts its cause by a minute, so that a scrape sees it.
+//!
+//! A client that floods the agent can delay its answers without filling the mailbox. That raises no notice, and so no
+//! alert.
 
 use std::time::Duration;
 

@@ -1,4 +1,6 @@
 //! Tracks, logs and announces when an instance becomes an outlier, and when it stops being one.
+//!
+//! The end is announced 30 s late, because a sick instance with few calls regains its full weight now and then.
 
 use breaker_client::text::brief;
 use breaker_client::wire::{Event, OUTLIER, OUTLIER_OVER, Reason};

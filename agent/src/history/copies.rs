@@ -244,7 +244,7 @@ pub const COPIES_MAX: usize = 512;
 /// The copy of an ongoing incident is refreshed within this time.
 const CURRENT_MS: u64 = 7_000;
 
-/// A week.
+/// An incident outlives its host by up to a week.
 const KEPT_MS: u64 = 7 * 24 * 3_600_000;
 
 /// Hosts whose member lists still differ must not drop a copy in favour of each other.

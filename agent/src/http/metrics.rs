@@ -4,6 +4,8 @@
 //! thread does it and streams the text in chunks. No call waits for it, and it is never all in memory.
 //!
 //! A service without calls or problems has no series. Labels hold only the names of services and instances, and fixed strings.
+//!
+//! `calls_overdue` includes long polls, which limit nothing, so an alert should use `limited` instead.
 
 mod format;
 

@@ -5,6 +5,8 @@
 //!
 //! A foreign web page can make a browser send requests to loopback, and read the responses through DNS rebinding. So
 //! the `Host` of a request over loopback must be an IP address, `localhost` or one of `http.allowed_hosts`.
+//!
+//! A wrong token is refused even for a read. It gets 401 in `Authorization`, but 403 in `Breakerd-Token`.
 
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;

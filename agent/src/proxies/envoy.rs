@@ -21,10 +21,16 @@
 //! An unreported probe fails, so a configuration without the logs must use the path `…/envoy/ask` instead of
 //! `…/envoy/acquire`. Only other clients or hosts can then close the breaker.
 //!
-//! A site's own upstream logs get the periodic lines too, unless they filter on the log type `UpstreamEnd`. Each
-//! instance's health check holds one of the agent's connections. Endpoint discovery over REST answers 503 after a start
-//! without the agent, and `x-envoy-degraded` leaves a recovering instance without probes. An ejection can move calls to
-//! a lower priority, or away from the instance of their hash. An aggregate cluster is a separate service.
+//! `upstream_log_flush_interval` applies to all upstream logs. To keep the periodic lines out of its own logs, a site
+//! gives them `filter: {log_type_filter: {types: [UpstreamEnd]}}`. An aggregate cluster counts as a separate service
+//! from the clusters that it combines.
+//!
+//! The health check has side effects. Each instance's check holds one of the agent's HTTP connections. As with any
+//! ejection, Envoy may move calls to a lower priority, or away from the instance that their hash selects. If Envoy
+//! starts without the agent, a cluster that discovers its endpoints over REST answers calls with 503.
+//!
+//! A check must not mark a recovering instance with `x-envoy-degraded`. Envoy sends a degraded instance no calls while
+//! most others are healthy, so it would get no probes.
 
 pub(crate) mod log;
 pub(super) mod otlp;

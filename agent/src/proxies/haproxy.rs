@@ -20,10 +20,15 @@
 //!
 //! HAProxy's calls count as those of the agent's own user.
 //!
-//! A queue beside a dead server shows only after the mean latency has risen in three readings. If its timeouts have
-//! tripped the service by then, traffic returns at once, without the steps of `weights`. A call that hangs lowers its
-//! server's weight within 2 s. With `level user` or over 1,000 sessions, it counts only when it ends. The agent reads
-//! at most 10,000 servers and backends.
+//! When a server dies and calls queue at the others, the agent gives the dead server calls back. It recognizes the
+//! queue once a healthy server's mean latency has risen in three readings, or once the queue makes calls time out. If
+//! those timeouts have tripped the service, its traffic returns at once, without the steps of `weights`. With
+//! `maxconn`, a few calls can still get a 503 after the repair, until the repaired server has its weight back.
+//!
+//! A call that hangs counts against its server within 2 s, because the list of sessions shows it. The agent has no such
+//! list if the socket has `level user`, or HAProxy has 1,000 sessions or more. The call then counts only when it ends.
+//!
+//! The agent reads the statistics of at most 10,000 servers and backends.
 
 mod checks;
 mod counters;

@@ -19,8 +19,11 @@
 //!
 //! Since nginx never asks, a burst can exceed the number of probes, and a host forwards its first call to a service.
 //!
-//! With `grpc_pass` or unbuffered requests, latency includes the upload, so slow uploads can meet a slow-call
-//! condition. While a breaker is open, `try_files … =404` does not run. A truncated response counts by its status.
+//! With `grpc_pass` or unbuffered requests, the latency that nginx logs includes the upload. A service with slow
+//! uploads should therefore have no slow-call condition.
+//!
+//! A rejection takes the place of the location's `try_files`. So while a breaker is open, a request that `try_files …
+//! =404` would have answered is rejected too.
 
 mod gates;
 mod line;

@@ -3,7 +3,7 @@
 //! Each line is validated before it is played: its length, its numbers, and unknown or misplaced keys, which would
 //! otherwise hide typos. A `null` value counts as absent, because programs that export tables fill every column.
 //!
-//! A `slow` call without a duration exceeds `slow_call_duration`.
+//! A `slow` call without `duration_ms` takes 1 ms longer than the policy's `slow_call_duration`.
 
 use serde::Serialize;
 use serde_json::{Map, Value};

@@ -93,7 +93,8 @@ pub struct SavedService {
     usual: Option<SavedBaseline>,
 }
 
-/// What identifies the cluster in which the state was saved.
+/// What identifies the cluster in which the state was saved. A host has moved to another cluster if the name differs,
+/// or if it has other seeds and none of its previous keys.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct SavedCluster {

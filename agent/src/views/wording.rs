@@ -82,6 +82,7 @@ fn of_outage<'a>(origin: Option<&Origin>, failures: impl Iterator<Item = (&'a st
     }
 }
 
+/// Names an overload, and the failure whose recovery it has followed, as in `overload after timeouts`.
 fn of_overload(origin: Option<&Origin>) -> String {
     let outage = origin.and_then(|origin| origin.kind.as_deref()).map(|name| format!(" after {}", kind(name)));
     format!("{}{}", Symptom::Overloaded.text(), outage.unwrap_or_default())

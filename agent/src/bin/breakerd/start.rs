@@ -2,6 +2,9 @@
 //!
 //! One thread runs everything, because the agent is a guest on the host. The steps are ordered so that a user's mistake
 //! is reported before anything is left behind on the host.
+//!
+//! With `--tolerate-invalid-config`, an unusable token, keyring or proxy's listener does not cause shadow mode. The
+//! agent leaves that part out, and enforces the configured policy.
 
 mod activation;
 mod bind_error;

@@ -4,6 +4,9 @@
 //! with few calls would seem slow for an hour. The change between two readings shows the responses between them, but
 //! `rtime` has whole milliseconds, so one response is known only to half a second. Readings are therefore compared once
 //! they differ by more than rounding, or are enough responses apart.
+//!
+//! A mean cannot show how many calls were slow, or tell a slow upload from a slow server. A server that is 100 ms
+//! slower needs about ten calls to show one slow call.
 
 use std::time::Duration;
 

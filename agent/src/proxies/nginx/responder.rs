@@ -9,8 +9,12 @@
 //!
 //! gRPC clients see `UNAVAILABLE`, but some streams see `UNKNOWN` or `INTERNAL`, as they do with a dead service.
 //!
-//! A site that lists both `X-Accel-Expires` and `Vary` in `proxy_ignore_headers` does cache rejections. If the agent's
-//! whole container is paused, the calls rejected in the next two seconds wait for `proxy_read_timeout`.
+//! Other clients see a 502 with `Retry-After: 1`. To answer 503 instead, a location adds `error_page 502 =503
+//! /50x.html;`.
+//!
+//! Two cases defeat the responder. If a site lists both `X-Accel-Expires` and `Vary` in `proxy_ignore_headers`, nginx
+//! ignores the headers that prevent caching, and can cache a rejection. If the agent's whole container is paused, the
+//! responder stops too, so the calls that nginx rejects in the next two seconds wait for `proxy_read_timeout`.
 
 use std::fs;
 use std::io::{self, ErrorKind};

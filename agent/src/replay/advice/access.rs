@@ -10,8 +10,9 @@
 //! Instances beyond 5,000 of a service count as the service itself. A line longer than 1 MiB is skipped, and a file in
 //! UTF-16 has at most 256 MiB.
 //!
-//! Each service has the worker pool to itself, so small pools, and services that are slow together, lose more than a
-//! replay shows. Calls that a live proxy would have sent to another instance do not count as avoided.
+//! A replay gives each service a whole worker pool, whereas real services share one. It therefore understates the
+//! losses of a small pool, and of services that are slow at the same time. Calls that a live proxy would have sent to
+//! another instance do not count as avoided failures.
 
 mod entry;
 mod extra;

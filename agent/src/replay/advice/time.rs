@@ -1,4 +1,7 @@
 //! Times as access logs write them, in milliseconds since 1970.
+//!
+//! A time without a zone is read as UTC. In a log of local times, a change to summer time therefore shifts all later
+//! calls.
 
 use jiff::civil::{Date, date};
 

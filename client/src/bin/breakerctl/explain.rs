@@ -1,4 +1,7 @@
 //! `breakerctl explain SERVICE --at TIME`: the rejections at a past time, on this host and on the others.
+//!
+//! It reads the agents' records. So it cannot show what a library rejected while its agent was down, or the rejections
+//! of up to 30 s before a crash, which the agent had not yet saved.
 
 use std::time::SystemTime;
 

@@ -2,6 +2,9 @@
 //!
 //! A rejected call has an estimate only if an open breaker or a confirmed hang rejected it. During an overload, the
 //! allowed calls succeed because others are rejected, so they do not show what those would have done.
+//!
+//! The rows list the services of up to 20 incidents, which may predate the period. The period is rounded to the steps
+//! of the agents' history: five minutes, hours, days or weeks.
 
 mod chart;
 mod page;

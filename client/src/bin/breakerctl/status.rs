@@ -3,6 +3,9 @@
 //! Rates are `-` where they are undefined, never `0%`: they are unknown below the minimum throughput. The reason is the
 //! column people came for, so it wraps and the others are cut. What peers say follows the table rather than widening
 //! it, for a service may have a hundred of them.
+//!
+//! `FAILED`, `SLOW` and `CALLS` cover the breaker's window. That window leaves out the failures of a sick instance, so
+//! while a service has one, `FAILED` and `CALLS` cover all its calls of the last 10 to 15 s instead.
 
 use breaker_client::summary::drill_notice;
 use breaker_client::views::Verdict;

@@ -3,6 +3,10 @@
 //! The table of `status` gives a service one row; here is everything the agent knows of it, each fact under a title of its
 //! own, in sentences that wrap where the terminal ends. Pure, like everything that prints: it turns the wire's
 //! values into text, and everything that comes from elsewhere is made visible before it is shown.
+//!
+//! In the totals, `dropped` counts calls that were sent, but whose outcome the breaker left out of its window. An
+//! example is a call that was in flight at a trip. A service's window also leaves out the calls that a proxy still
+//! sends to an open instance.
 
 use breaker_client::accounts::user;
 use breaker_client::namespace::plain_of;

@@ -1,6 +1,7 @@
 //! Loads and saves the files kept across restarts: the agent's state, and operators' changes to the gossip keys.
 //!
-//! The files are in the service manager's state directory, or else next to the socket.
+//! The files are in the service manager's state directory, or else next to the socket. They are named after the
+//! socket, so the state file of `web.sock` is `web.state`.
 
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};

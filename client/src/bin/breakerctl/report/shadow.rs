@@ -1,4 +1,7 @@
 //! What enforcing would have avoided and cost, for services in shadow mode or with partial enforcement.
+//!
+//! No call waits in shadow mode, so the figures can include calls that a `wait` would have saved from rejection. They
+//! are also only an estimate for a partial outage, in which chance decides when the breaker trips.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
