@@ -9,8 +9,11 @@
 //! time, and a single pause has little effect. It has a bound in proportion to the longest recent delay. A hang leaves
 //! the caller with less work, so that bound soon falls, and the hang shows.
 //!
-//! A Python process with under 3 % of a core reports no delay, because it looks like that of a blocking call. Its calls
-//! can therefore become overdue although the service is healthy.
+//! A real hang is therefore limited later, and can take 20 s to show if the caller has just had more work than it can
+//! do. The user's other processes that call the service share its backlog, and so that delay.
+//!
+//! A Python process with under 3 % of a core reports no delay, because it cannot tell so long a delay from a blocking
+//! call. Its calls can therefore become overdue although the service is healthy.
 
 use std::time::Duration;
 

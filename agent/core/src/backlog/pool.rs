@@ -9,9 +9,11 @@
 //!
 //! For a fast service, that size is 20 workers up to 13 calls a second, 75 at 50 calls, and usually 200 from 134 calls.
 //!
-//! A service may hold half of the assumed pool, but recurring hangs can take twice the pool. A caller's pool may also
-//! ride out a total hang before the limit applies: for 10 s with Java's virtual threads, and 30 s with a service's own
-//! pool. The library's reserve applies at once in both cases.
+//! A service may hold half of the assumed pool. If a hang keeps returning, its stuck calls add up, and can reach twice
+//! the assumed size.
+//!
+//! Some callers are exempt from a limit at first ([`CallSource::rides_out`]): for 10 s with Java's virtual threads, and
+//! for 30 s if the service has a stated connection pool. The library's reserve still applies to them at once.
 
 use std::time::Duration;
 

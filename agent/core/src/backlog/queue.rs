@@ -6,9 +6,12 @@
 //! A full worker pool stops that growth, and the requests queue in the caller instead. A shorter queue then counts too.
 //! It also counts if instances have died, which makes an overload likely.
 //!
-//! A latency counts as a queue beyond about 0.4 s if calls usually take 30 ms, 1 s if they take 150 ms, and five times
-//! the usual latency for slower services. Timeouts lower that limit. If several services are overloaded at once, a host
-//! without peers takes that for its own delay, and finds no queue.
+//! A growing latency counts as a queue beyond about 0.4 s if calls usually take 30 ms, and 1 s if they take 150 ms. For
+//! slower services, the limit is about five times the usual latency. Timeouts lower it.
+//!
+//! A queue is missed in two cases. If several services are overloaded at once, a host without peers takes their latency
+//! for its own delay. And quick cache hits hide the queue if they are over 90 % of the calls, or if nearly all other
+//! calls time out.
 
 use std::time::Duration;
 

@@ -5,8 +5,8 @@
 //!
 //! The test comes after 5 s if the cluster has 18 successes a second, and otherwise after about 360 successes.
 //!
-//! A test that finds no quota costs about ten good calls, and the next one comes 20 s to 5 min later. 503s count like
-//! 429s, but only once there are enough of them to reach a trip's threshold.
+//! A test that finds no quota costs about ten good calls, and the next one comes 20 s to 5 min later. A 503, or its
+//! equivalent in gRPC or SQL, counts as throttled only while the breaker tolerates failures that would have tripped it.
 
 use std::time::Duration;
 

@@ -10,6 +10,10 @@
 //! callers. Any late answer releases these calls. They wait for as long as it takes to detect a total hang, unless the
 //! service holds its whole share. The library cannot end that wait: once the application's callers hold back too, no
 //! further call arrives to be rejected.
+//!
+//! Those callers can still be affected. If the database of `cart` hangs, the requests that are stuck in `cart` can fill
+//! the pool of its caller `web`, especially a smaller one. `web` then loses all its calls to `cart`, unless the
+//! database has a `max_concurrent`.
 
 use std::time::Duration;
 

@@ -8,8 +8,9 @@
 //! A timeout of 5 s or more counts as a quick error if it is within three times the usual latency. Longer ones trip
 //! from a rate of 75 %, or once successes stop for 1 s.
 //!
-//! Once probes have shown that the service works in part, slow failures are tolerated too, up to 75 % of the calls. An
-//! instance behind a proxy is not tolerated while its siblings are healthy. Conditions that a policy adds always apply.
+//! Once probes have shown that the service works in part, slow failures are tolerated too, up to 75 % of the calls. The
+//! failures of an instance behind a proxy are not tolerated while its siblings are healthy, because those can take its
+//! calls. Conditions that a policy adds always apply.
 
 use std::time::Duration;
 

@@ -3,7 +3,7 @@
 //! One such answer may concern a single user or route, so it causes no rejection by itself. It sets the wait of a
 //! breaker that trips anyway, and delays the probes of a cluster trip.
 //!
-//! Other hosts wait too only if a quorum got the header.
+//! In a cluster trip, a host that has not got the header holds back its probes only if a quorum of the callers has.
 
 use std::time::Duration;
 

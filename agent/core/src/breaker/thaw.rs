@@ -9,8 +9,8 @@
 //! threads one by one, and the same pattern of answers appears whenever a few threads come free. Full traffic would
 //! take those threads again, so that case is not a thaw.
 //!
-//! The rule can err both ways. A freeze gets a ramp if none of its calls is answered, and a cold service can pass for a
-//! frozen one. `ramp.steps` applies even after a thaw.
+//! The rule can be wrong in both directions. A freeze is followed by a ramp if none of its calls is answered, and a
+//! cold service can be mistaken for a frozen one. A policy that writes `ramp.steps` gets its ramp even after a thaw.
 
 use std::time::Duration;
 

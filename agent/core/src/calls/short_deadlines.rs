@@ -4,8 +4,9 @@
 //! other calls succeeded, they are known to come from the callers. They are then disregarded in an outage too, where
 //! they would fail most probes of a service that has recovered.
 //!
-//! A timeout is early if it comes within half of the median latency. It still counts against an instance, and against a
-//! service before its third answer, or if such timeouts begin during an outage.
+//! A timeout is *early* if the call has waited for less than half of the median latency. It always counts against the
+//! weight of its instance, because it may be a limit on connecting. It also counts against a service that has had fewer
+//! than three answers, or if such timeouts begin during an outage.
 
 use std::time::Duration;
 

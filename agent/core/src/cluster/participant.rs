@@ -8,7 +8,7 @@
 //! about twenty others a second, however large the cluster is. A host that has just begun to call joins the ramp of the
 //! others: after a rolling restart during a recovery, all would otherwise call at once.
 //!
-//! A quiet host that follows peers which trip repeatedly can open up to twice more after a repair.
+//! If its peers trip repeatedly, a quiet host follows them, and so can open up to two more times after a repair.
 
 use std::time::Duration;
 

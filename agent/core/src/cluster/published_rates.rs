@@ -2,6 +2,9 @@
 //!
 //! A rate is a promise: while the host is silent, its peers count that many good calls. So a rate is withdrawn at once
 //! when under a quarter of the promised calls succeed, in the shortest span that promises enough of them.
+//!
+//! Only the busiest services have a published rate, so a host may not know all callers of the others. Beyond its
+//! hundred busiest services, it therefore enters a cluster trip only after one of its own calls has failed.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -1,6 +1,9 @@
 //! Distinguishes a queue from a slowdown.
 //!
 //! After a slowdown, the first delayed calls are as slow as any that follow. In a queue, later calls take ever longer.
+//!
+//! A slight overload builds its queue as gradually as a slowdown, so quiet hosts can need 20 s to tell them apart.
+//! Calls can take one to three seconds until then, and about 0.2 s afterwards, even at a fast service.
 
 use std::time::Duration;
 

@@ -132,7 +132,8 @@ impl Sum for Counts {
     }
 }
 
-/// The most peers that get a host's evidence. More would add traffic, and hardly speed up detection.
+/// The most peers that get a host's evidence. More would add traffic, and hardly speed up detection. In a
+/// larger cluster, not all hosts share their evidence, so a sick instance gets a larger trickle.
 pub const AUDIENCE_MAX: usize = 32;
 
 /// The most instances that a host lists for its peers. With addresses as names, this many fit in one datagram.

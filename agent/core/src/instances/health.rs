@@ -13,6 +13,9 @@
 //!
 //! No instance is out while its siblings fail or hang too, or are full, or while the service's breaker is not closed.
 //! Its weight then decides again.
+//!
+//! Only an instance that gets a call can be found. With `balance`, a quiet process tries a new one about once a minute.
+//! An instance that fails only some calls is then named only at times, because one good test clears it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

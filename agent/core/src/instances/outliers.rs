@@ -6,6 +6,9 @@
 //!
 //! Instances may differ by design, in their machine or their distance. So an instance that has always been a few times
 //! slower than its siblings is no outlier for that, although it gets fewer calls.
+//!
+//! Two chance failures in quick succession can make a healthy instance an outlier for a few seconds. An instance that
+//! callers avoid in time leaves events, but no incident.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

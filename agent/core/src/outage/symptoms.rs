@@ -10,7 +10,8 @@
 //!
 //! Ignored calls, such as a 404, count as successes.
 //!
-//! With `adaptive_concurrency: off`, no overdue calls are limited, so a hang shows only by this rule or by a timeout.
+//! With `adaptive_concurrency: off`, overdue calls start no limit, so a hang shows only by the rule for hanging above,
+//! or by a timeout. After a period of quick 404s, a repaired service can read slow until its baseline has followed.
 
 use std::time::Duration;
 

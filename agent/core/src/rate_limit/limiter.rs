@@ -11,6 +11,8 @@
 //! The bursts of all hosts would still add up. So two more buckets are charged with the calls that all hosts report.
 //! One makes the hosts share their burst, and the other makes waiting calls take turns.
 //! They act only as quickly as reports arrive.
+//!
+//! The hosts therefore use all their bursts only if they begin within 0.1 s of each other, and otherwise share two.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

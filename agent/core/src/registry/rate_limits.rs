@@ -83,7 +83,8 @@ impl Registry {
     }
 }
 
-/// Libraries also report some calls that they have sent as cancelled, such as a stream that stays quiet for a second.
+/// A cancelled permit is refunded only within a second. Libraries also report some calls that they have sent as
+/// cancelled, such as a stream that stays quiet for that long.
 fn is_refundable(now: MonoTime, permit: &Permit) -> bool {
     now.since(permit.since) < Duration::from_secs(1)
 }

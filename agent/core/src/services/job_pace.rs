@@ -11,7 +11,8 @@
 //! cuts the rate to 85 % of the accepted calls, and fixed windows set it to 105 % of the quota. If the cuts do not
 //! help, jobs return to full speed for two minutes, or until more calls are throttled.
 //!
-//! The test can slow a job with a few calls a second to half or less, even if its 429s do not depend on the rate.
+//! While the quota test runs, a job with a few calls a second can slow to half of that or less, even if its 429s do not
+//! depend on the rate.
 
 use std::time::Duration;
 
