@@ -55,8 +55,8 @@ http:
   # A file with a token of at least 16 characters. Requests with this token have
   # the rights of the agent's user. Without it, TCP access is read-only.
   #   token_file: /etc/breakerd/token
-  # Names that a reverse proxy may forward in the Host header to a loopback
-  # address. IP addresses and localhost are always allowed.
+  # Up to 64 names that a reverse proxy may forward in the Host header to a
+  # loopback address. IP addresses and localhost are always allowed.
   allowed_hosts: []
 
 # Integration with proxies on this host.

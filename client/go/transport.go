@@ -93,7 +93,7 @@ type Transport struct {
 	// The second attempt uses another connection if Base is cloned, and another address if Balance chooses the
 	// addresses. Any other Base may send it on the same HTTP/2 connection. No second attempt is made while the calls to
 	// the host have reached [http.Transport.MaxConnsPerHost]. The hooks of httptrace run for both attempts, possibly at
-	// the same time.
+	// the same time. [http.Transport.ResponseHeaderTimeout] applies to each attempt, so set a deadline for the whole call.
 	//
 	// If Base is cloned, second attempts keep their own connections, which do not count towards MaxConnsPerHost. With a
 	// wrapper as Base, a second attempt may wait in the same pool as the first.

@@ -6,6 +6,7 @@
 //! An agent before 0.1.1 cannot answer a capture. As a peer, its callers get equal rates, marked as assumed.
 //!
 //! A capture needs 15 s of traffic. Proxies and unnamed programs get no worker pool, so they never run out of threads.
+//! If some hosts of an application have more users than others, the scenario must describe them as two applications.
 
 mod fetch;
 mod graph;

@@ -187,4 +187,5 @@ const TOGETHER_MS: u64 = 2_000;
 
 const EVENTS_MAX: usize = 30;
 
+/// The most endpoints in a service's view.
 const INSTANCES_MAX: usize = 200;

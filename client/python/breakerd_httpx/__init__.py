@@ -32,6 +32,9 @@ A request with `files` is not repeated. Each redirect can get its own second att
 because a failed response keeps its connection until the call ends. Through a proxy or a wrapper of the transport, it may use
 the same connection as the first.
 
+httpx sends one HTTP/2 request at a time to a server that states no limit on streams, as Node's does by default. The waiting
+requests raise the time at which a call is late, so set the server's `maxConcurrentStreams`.
+
 Host names are in lower case, without the scheme's default port. If `key` raises or returns an invalid name, the request
 counts for its host, and that is logged once a minute. A redirect to another service, or one that is not followed, is a
 success. Set `verify` and `http2` on the inner transport: `BreakerTransport(client, httpx.HTTPTransport(http2=True))`.

@@ -1,4 +1,7 @@
-"""Spreads the parallel calls of an async client over several HTTP/2 connections to one name."""
+"""Spreads the parallel calls of an async client over several HTTP/2 connections to one name.
+
+A synchronous client keeps one such connection to a name.
+"""
 
 from __future__ import annotations
 

@@ -29,6 +29,9 @@ impl Service {
     /// `make` runs at most once. After a failure, the task's next choice prefers another instance. The list may change
     /// with each call. To use a fallback, call this method inside the function that has the fallback.
     ///
+    /// A choice waits for the agent only on first use, after a reconnect, or after an idle minute. The library cannot see
+    /// whether a gRPC channel is connected, so a dead replica still gets the few calls that test it.
+    ///
     /// # Errors
     /// As for [`Self::call`]. The call is rejected only if the service or every instance rejects it, or with the code
     /// `no_instances` if the list is empty.

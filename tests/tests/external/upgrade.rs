@@ -3,7 +3,7 @@
 //! `tests/second-tier` builds the released agents, and names their directory in `BREAKERD_RELEASES`. The gate has
 //! only the last release's agent, so a test that needs an earlier one has `older_release` in its name.
 //!
-//! `agent/docs/upgrades.md` lists the main limits of a mixed cluster. These are the minor ones:
+//! `agent/CHANGELOG.md` lists the main limits of a mixed cluster. These are the minor ones:
 //!
 //! - Agents up to bae63d9 report no overdue calls, but count as callers in that quorum. Their libraries count every
 //!   open call as in flight.

@@ -12,7 +12,7 @@
 //! - Further inner calls count separately, except that they reuse the outer permit during recovery.
 //! - The outer permit is *honoured* for those of the same name or a parent: they are not rejected, so that a transaction
 //!   can roll back. That ends once ten in a row have failed while the service was restricted, because the outer guard
-//!   may enclose a long loop.
+//!   may enclose a long loop. Such calls can also take the workers of the reserve.
 //! - The outer guard keeps its slot of `max_concurrent` until it ends, and lends it to one call at a time (see `slot`).
 
 use std::sync::atomic::{AtomicUsize, Ordering};

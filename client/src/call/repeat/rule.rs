@@ -1,4 +1,5 @@
-//! Decides whether a call gets its second attempt, and records what came of it. `agent/docs/repeating.md` has the rule.
+//! Decides whether a call gets its second attempt, and records what came of it. `agent/docs/repeating.md` has the rule,
+//! and `fast_path/lateness.rs` its numbers.
 //!
 //! A late call can spend from the retry budget, but not from the earned retries. It also needs credit, which successful
 //! calls and winning second attempts earn. If its second attempt is denied, it asks again whenever its age has doubled.
