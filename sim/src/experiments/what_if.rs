@@ -1,6 +1,9 @@
 //! Runs a scenario with each fault that could happen to it, with and without breakerd, and ranks the faults.
 //!
 //! All runs have the same requests. A fault without any effect is a result here, and not a failure.
+//!
+//! A case that follows only from a value marked `# assumed` says more about that guess than about the system, so it gets
+//! no rank. For the same reason, a latency is marked if it equals an assumed timeout.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
