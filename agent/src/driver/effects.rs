@@ -9,6 +9,7 @@ use super::convert::evidence;
 use super::engine::{Engine, PUBLISH_PAUSE};
 use super::{Connection, Driver};
 use crate::core::breaker::notice::{ClusterNotice, HostNotice, Notice, WayIn};
+use crate::core::cluster::peers::PeerTimeouts;
 use crate::core::name::ServiceName;
 use crate::core::reason::Reason;
 use crate::core::recovery::ramp::StepCause;
@@ -27,7 +28,7 @@ impl Driver {
         self.push_shares();
         for notice in std::mem::take(&mut self.engine.registry.effects().host) {
             self.engine.observe(now, Observed::Host(&notice));
-            self.engine.log_host_notice(notice);
+            self.engine.log_host_notice(now, notice);
         }
         for (service, reason) in std::mem::take(&mut self.engine.registry.effects().limits) {
             self.engine.log_limit(&service, reason.as_ref());
@@ -76,20 +77,35 @@ impl Engine {
         }
     }
 
-    fn log_host_notice(&mut self, notice: HostNotice) {
+    fn log_host_notice(&mut self, now: MonoTime, notice: HostNotice) {
         self.publish_soon();
         match notice {
             HostNotice::Isolated(true) => {
                 self.counters.became_deaf.one();
                 tracing::warn!("host isolated: fewer than half of the peers are reachable");
             }
-            HostNotice::Isolated(false) => tracing::warn!("host no longer isolated"),
+            HostNotice::Isolated(false) => tracing::warn!("{}", self.end_of_isolation(now)),
             HostNotice::Outlier(true) => {
                 self.counters.became_sick.one();
                 tracing::warn!("host unhealthy: calls fail here but succeed elsewhere; the cluster ignores this host");
             }
-            HostNotice::Outlier(false) => tracing::warn!("host healthy again"),
+            // This also happens when its calls stop, or when no peer is left to compare them with.
+            HostNotice::Outlier(false) => tracing::warn!("host no longer counts as unhealthy"),
         }
+    }
+
+    /// Isolation ends when the peers return, but also when they have been silent for too long to count.
+    pub(super) fn end_of_isolation(&self, now: MonoTime) -> String {
+        let within = PeerTimeouts::of_gossip_every(self.config.gossip.interval.value).reachable_for;
+        let (reachable, silent): (Vec<_>, Vec<_>) =
+            self.members.expected(now).partition(|peer| self.members.silence(now, peer) <= within);
+        if reachable.len() + 1 >= silent.len() {
+            return "host no longer isolated".to_owned();
+        }
+        let (silent, all) = (silent.len(), silent.len() + reachable.len());
+        format!(
+            "{silent} of {all} peers are still unreachable: this host stops counting those that have long been silent"
+        )
     }
 
     fn log_limit(&mut self, service: &ServiceName, reason: Option<&Reason>) {

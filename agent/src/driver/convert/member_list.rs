@@ -3,6 +3,8 @@
 //! Peers' evidence about services lives in the registry; nothing here decides anything. Each update from gossip
 //! replaces the whole list, so gossip's limit bounds its size.
 
+use std::time::Duration;
+
 use breaker_client::views::LastContact;
 use breaker_client::wire::{GossipHealth, Member, Presence, Reason};
 
@@ -102,9 +104,13 @@ impl MemberList {
     }
 
     pub(crate) fn last_contact(&self, now: MonoTime, member: &MemberView) -> LastContact {
+        LastContact { address: member.address.to_string(), ago_ms: millis(self.silence(now, member)) }
+    }
+
+    /// The time since a peer's last message.
+    pub(crate) fn silence(&self, now: MonoTime, member: &MemberView) -> Duration {
         let forgotten_at = self.missing.departed_at(&member.node).filter(|_| self.peer(&member.node).is_none());
-        let ago = member.last_contact + now.since(forgotten_at.unwrap_or(self.updated_at));
-        LastContact { address: member.address.to_string(), ago_ms: millis(ago) }
+        member.last_contact + now.since(forgotten_at.unwrap_or(self.updated_at))
     }
 
     pub(crate) fn peer(&self, node: &HostId) -> Option<&MemberView> {

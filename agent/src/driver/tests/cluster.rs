@@ -12,6 +12,7 @@ use crate::core::cluster::Authority;
 use crate::core::cluster::peers::Channel;
 use crate::core::digest::{Alert, FailureDigest, HostStatus, PeerReport, Urgency};
 use crate::core::judgement::Judgement;
+use crate::core::members::MemberView;
 use crate::core::name::{HostId, ServiceName};
 use crate::core::reason::Reason;
 use crate::driver::convert::evidence::judgement;
@@ -147,6 +148,30 @@ fn host_notices_are_observed_counted_and_published_at_once() {
     assert_eq!(fixture.counter(&mut client, "became_deaf"), 1);
     assert_eq!(fixture.counter(&mut client, "became_sick"), 1);
     assert_eq!(fixture.driver.engine.published_at, fixture.now, "at once, half a second after the last time");
+}
+
+#[test]
+fn the_log_tells_the_end_of_a_partition_from_peers_that_no_longer_count() {
+    let view = |(index, &seconds): (usize, &u32)| MemberView {
+        last_contact: SECOND * seconds,
+        ..evidence::member(&format!("peer-{index}"), None)
+    };
+    for (during, after, line) in [
+        (&[5, 5][..], &[0, 0][..], "host no longer isolated"),
+        (&[5, 5], &[0, 61], "host no longer isolated"),
+        (&[5, 5], &[61, 59], "2 of 2 peers are still unreachable"),
+        (&[0, 5, 5, 5], &[0, 61, 59, 59], "3 of 4 peers are still unreachable"),
+    ] {
+        let mut fixture = Fixture::new();
+        for (silences, wait) in [(during, Duration::ZERO), (after, 56 * SECOND)] {
+            fixture.pass(wait);
+            fixture.receive(GossipNews::Members(silences.iter().enumerate().map(view).collect()));
+        }
+        let seen: Vec<String> = fixture.seen().into_iter().map(|(_, what)| what).collect();
+        assert_eq!(seen, ["Host(Isolated(true))", "Host(Isolated(false))"], "{after:?}");
+        let logged = fixture.driver.engine.end_of_isolation(fixture.now);
+        assert!(logged.starts_with(line), "{after:?}: {logged}");
+    }
 }
 
 #[test]

@@ -71,7 +71,7 @@ fn peer_report(host: &str, age: Duration) -> PeerReport {
     PeerReport { host: HostId::new(host), incarnation: 1, age, digest: FailureDigest::of(service, StateKind::Open) }
 }
 
-fn member(node: &str, zone: Option<&str>) -> MemberView {
+pub(super) fn member(node: &str, zone: Option<&str>) -> MemberView {
     MemberView {
         node: HostId::new(node),
         zone: zone.map(Arc::from),
