@@ -29,7 +29,7 @@ fn all_hosts_show_the_limit_and_its_use() {
     shows(quiet, &["status", "api"], &format!("{used}; this host used 1 and has a share"));
     shows(idle, &["status", "--cluster", "api"], &format!("600 calls per 1h; {used}\n"));
     for words in [&["status"][..], &["status", "--cluster"]] {
-        shows(busy, words, &format!("rate limit 600 calls per 1h, {} used", allowed + 1));
+        shows(busy, words, &format!("rate limit 600 calls per 1h, {} used by 2 hosts", allowed + 1));
     }
     let rejected = "Calls to api/orders beyond the rate limit of api are rejected.";
     wait_for("explain to show the rejections", || {

@@ -44,10 +44,10 @@ pub struct RateShare {
 }
 
 impl RateLimitUse {
-    /// The limit and its use in a few words, as in `rate limit 600 calls per 1m, 598 used`.
+    /// The limit and its use in a few words, as in `rate limit 600 calls per 1m, 598 used by 3 hosts`.
     #[must_use]
     pub fn brief(&self) -> String {
-        format!("rate limit {}, {} used", self.limit, self.used)
+        format!("rate limit {}, {} used{}", self.limit, self.used, self.by_hosts())
     }
 
     /// Describes the limit for the callers of `service`, which may be an endpoint of the limited name.
@@ -56,9 +56,13 @@ impl RateLimitUse {
         let Self { limit, used, .. } = self;
         let owner = if self.service == service { String::new() } else { format!(" for all of {}", self.service) };
         let enforced = if self.is_enforced { "" } else { " (not enforced)" };
-        let hosts = if self.hosts == 0 { String::new() } else { format!(" by {}", plural(self.hosts, "host")) };
+        let hosts = self.by_hosts();
         let share = self.share.map(|share| format!("; this host {share}")).unwrap_or_default();
         format!("{limit}{owner}{enforced}; {used} used in the last period{hosts}{share}")
+    }
+
+    fn by_hosts(&self) -> String {
+        if self.hosts == 0 { String::new() } else { format!(" by {}", plural(self.hosts, "host")) }
     }
 }
 
