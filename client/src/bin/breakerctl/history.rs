@@ -78,7 +78,7 @@ pub(super) fn avoided(avoided: Avoided) -> String {
 /// Explains the column `AVOIDED` unless all of its cells are zero.
 pub(super) fn avoided_note(cells: impl Iterator<Item = Avoided>) -> Option<String> {
     let note = "AVOIDED is unknown for calls that were rejected during an overload, a quota, a ramp or an override, \
-                and may be for those of an earlier release. + marks a lower bound.";
+                and may be for those of a hang or of an earlier release. + marks a lower bound.";
     let cells: Vec<Avoided> = cells.collect();
     let is_incomplete = cells.iter().any(|cell| !matches!(cell, Avoided::About(_)));
     let has_estimate = cells.iter().any(|cell| matches!(cell, Avoided::About(1..) | Avoided::AtLeast(_)));
