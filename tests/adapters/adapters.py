@@ -20,8 +20,8 @@ def adapters(built: Path) -> list[Adapter]:
         path = ":".join(map(str, [*packages, ROOT / "client/python"]))
         return Adapter(name, [sys.executable, "-B", "-m", "tests.http_caller", client], {"PYTHONPATH": path})
 
-    def node(client: str, version: int) -> Adapter:
-        return Adapter(f"{client}-{version}", [f"{built}/node-{version}", f"{ROOT}/client/node/test/http-caller.mjs", client])
+    def node(client: str) -> Adapter:
+        return Adapter(client, ["node", f"{ROOT}/client/node/test/http-caller.mjs", client])
 
     def java(name: str, client: str, versions: str) -> Adapter:
         return Adapter(name, ["java", f"@{built}/java-{versions}", client])
@@ -29,7 +29,7 @@ def adapters(built: Path) -> list[Adapter]:
     return [
         *(python(client, client) for client in ("requests", "httpx", "httpx-async", "httpx2-async", "aiohttp")),
         python("aiohttp-3.12", "aiohttp", built / "aiohttp-3.12"),
-        *(node(client, version) for client in ("fetch", "agent") for version in (20, 26)),
+        *(node(client) for client in ("fetch", "agent")),
         Adapter("go", [f"{built}/go"]),
         java("okhttp-4", "okhttp", "oldest"),
         java("okhttp-5", "okhttp", "recent"),

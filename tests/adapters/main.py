@@ -30,7 +30,7 @@ START_INTERVAL = 0.25  # Seconds, between the cases that mostly wait. Together, 
 JOBS = 9  # With more, two cores delay the server and the handshakes so much that healthy pods are slow.
 OWN_CALLER_JOBS = 4  # With more, a throttled caller would get far less than its tenth of a core.
 # The gate has each adapter once, and each kind of case and each value of the sick cases' dimensions.
-GATE_ADAPTERS = ["requests", "httpx-async", "aiohttp", "fetch-26", "agent-20", "go", "okhttp-4", "apache-5.2", "reqwest"]
+GATE_ADAPTERS = ["requests", "httpx-async", "aiohttp", "fetch", "agent", "go", "okhttp-4", "apache-5.2", "reqwest"]
 GATE_CASES = [
     *("idle/forgotten/post/*", "idle/closed-unnoticed/get/h1", "queue/long", "queue/behind-another-service/timing-out"),
     *("slow-handshakes/h1", "addresses/rotating/h1", "redirects/h1", "upload/one-shot/*", "unread-bodies/h1"),
