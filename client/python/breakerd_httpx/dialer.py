@@ -92,8 +92,10 @@ class SyncDialer(Dialer):
         return self._connect_through(_Backend(self._core, address, limits.tcp), limits.tls)
 
     def _has_default_backend(self) -> bool:
-        is_default = type(self._backend) is self._core.SyncBackend
-        return is_default and is_unpatched(socket.create_connection, "socket", "gevent", "eventlet")
+        core = self._core
+        # httpcore2 has its own since 2.19.
+        connect = getattr(core._backends.sync, "create_connection", socket.create_connection)
+        return type(self._backend) is core.SyncBackend and is_unpatched(connect, core.__name__, "socket", "gevent", "eventlet")
 
 
 class _Backend:

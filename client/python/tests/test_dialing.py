@@ -9,6 +9,7 @@ from unittest import mock
 
 import anyio
 import httpcore
+import httpcore2
 import httpx
 import httpx2
 import requests
@@ -118,7 +119,8 @@ class Dialing(Addresses):
             self.assertEqual(self.ip(http) == first, bool(weight))
 
     def test_a_patched_dialer_sees_the_name(self):
-        module = urllib3.util.connection if self.library is requests else anyio if self.is_async else socket
+        blocking = {requests: urllib3.util.connection, httpx: socket, httpx2: httpcore2._backends.sync}
+        module = anyio if self.is_async else blocking[self.library]
         name = "connect_tcp" if self.is_async else "create_connection"
         spy = mock.Mock(side_effect=getattr(module, name))
         self.patch(module, **{name: functools.wraps(spy.side_effect)(lambda *args, **options: spy(*args, **options))})
