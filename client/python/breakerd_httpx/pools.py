@@ -11,6 +11,7 @@ from typing import Any
 from breakerd.balance.balancing import Detour, Route, Trail, routing
 from breakerd.balance.internals import first_difference
 from breakerd.base.extending import extend
+from breakerd.pool.progress import Binding
 
 from .dialer import SyncDialer, missing_for_dialer
 from .quick_start import Converted, with_quick_start
@@ -249,7 +250,9 @@ class _AsyncConnection(_Connection):
         from .async_dialer import AsyncDialer
 
         dialer = (route := routing.get()) and AsyncDialer(self, request, route)
-        stream, link = await dialer.connect() if dialer and dialer.may_choose() else (await super()._connect(request), None)
+        # A transport of asyncio keeps the context that has opened it, and must not keep the route's client.
+        with Binding(routing, None):
+            stream, link = await dialer.connect() if dialer and dialer.may_choose() else (await super()._connect(request), None)
         self._usage.opened(link)
         return stream
 

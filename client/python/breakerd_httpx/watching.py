@@ -11,6 +11,7 @@ from breakerd.base.extending import extend
 from breakerd.http.exchange import Exchange, sending
 from breakerd.http.idleness import Idleness
 from breakerd.outcome.codes import is_of_type
+from breakerd.pool.progress import Binding
 
 from .usage import AsyncBody, Body
 
@@ -112,7 +113,9 @@ class _AsyncConnection(_Connection):
     async def handle_async_request(self, request: object) -> Any:
         exchange = self._breakerd_begin()
         try:
-            response = await super().handle_async_request(request)
+            # A transport of asyncio keeps the context that has opened it, and must not keep the exchange's client.
+            with Binding(sending, None):
+                response = await super().handle_async_request(request)
         except BaseException as error:
             self._breakerd_fail(exchange, error)
             raise

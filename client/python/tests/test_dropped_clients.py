@@ -81,9 +81,9 @@ class Adapters(Dropping):
     def test_a_client_for_each_request_is_released(self):
         # The first client imports Trio, which leaves the importing frames in a cycle.
         self.get(self.caller())
-        for _ in range(3):
+        for options in ({"balance": False}, {"balance": True}, {"repeatable": True}):
             cleanups = len(self._cleanups)
-            self.get(self.caller(self.new_client()))
+            self.get(self.caller(self.new_client(), **options))
             while len(self._cleanups) > cleanups:
                 self._cleanups.pop()[0]()
         self.expect_release(self.name, 3)
