@@ -45,7 +45,7 @@ class Host:
             await asyncio.wait_for(self._fetch(address, path), TIMEOUT)
 
         addresses = [f"127.0.0.1:{port}" for port in self._ports[trouble, balancer]]
-        with suppress(ServerError, asyncio.TimeoutError, breakerd.Rejected):
+        with suppress(ServerError, TimeoutError, breakerd.Rejected):
             if balancer in self._clients:
                 await self._clients[balancer].service(trouble).choose(addresses, call, repeatable=load.repeatable)
             else:

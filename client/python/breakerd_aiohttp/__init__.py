@@ -5,7 +5,7 @@
 Each request is a call to the service named by `key`, by default its host. The call includes the redirects that are followed
 within the service, and ends when its body has arrived, breaks off, or is released. A WebSocket counts once it is
 established. Each attempt of a retry is a call, so put the middleware last. A rejection is both a `breakerd.Rejected` and a
-`ClientConnectorError`. The policy's timeout applies until the response begins, and raises `asyncio.TimeoutError`.
+`ClientConnectorError`. The policy's timeout applies until the response begins, and raises `TimeoutError`.
 
 `wait` is how many seconds a request may wait for its permit, and overrides the `wait` of the `breakerd.Client`. The wait
 counts towards the request's `total` timeout.

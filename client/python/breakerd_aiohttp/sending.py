@@ -16,7 +16,6 @@ from yarl import URL
 
 import breakerd
 from breakerd.balance.balancing import Route
-from breakerd.call.answers import within
 from breakerd.call.downloads import Progress
 from breakerd.http.exchange import Exchange, sending, stop_sending
 from breakerd.http.idleness import Idleness
@@ -45,9 +44,10 @@ class Sending(Exchange):
         """Returns the response once its headers have arrived."""
         self.begin_upload()
         request.response_class = _response_class(request.response_class)  # type: ignore[arg-type]
-        token, limit = sending.set(self), self.permit.call_timeout
+        token = sending.set(self)
         try:
-            response = await (handler(request) if limit is None else within(limit, handler(request), asyncio))
+            async with asyncio.timeout(self.permit.call_timeout):
+                response = await handler(request)
         except BaseException as error:
             # A session that closes cuts off its own requests.
             self._is_cut_off = request.session.closed
@@ -75,7 +75,7 @@ class Sending(Exchange):
             self.permit._fail(error, NOT_MADE)
         elif self._may_be_callers(error):
             self.permit._fail(error, NOT_MADE, is_callers=True)
-        elif isinstance(error, asyncio.TimeoutError) and self._queued_ns > (self.permit._took_us() or 0) * 1000:
+        elif isinstance(error, TimeoutError) and self._queued_ns > (self.permit._took_us() or 0) * 1000:
             self.permit._fail(error, CUT_OFF)
         else:
             super()._fail(error)
@@ -144,10 +144,7 @@ class _Progress(Progress):
 
     def _is_awaited(self) -> bool:
         """aiohttp stops reading while its buffer is full."""
-        # In Python 3.10, a TLS transport raises this once its connection is lost.
-        with suppress(RuntimeError):
-            return bool(self._transport and not self._transport.is_closing() and self._transport.is_reading())
-        return False
+        return bool(self._transport and not self._transport.is_closing() and self._transport.is_reading())
 
 
 class _Response(ClientResponse):
@@ -192,7 +189,7 @@ class _Response(ClientResponse):
         self._breakerd_end = None
         try:
             return await super().read()
-        except asyncio.TimeoutError as timeout:
+        except TimeoutError as timeout:
             end(timeout)
             raise
         finally:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Callable
 from typing import Any
 
@@ -41,7 +40,7 @@ class StreamWatch:
         self._note_data()
         try:
             return self._timer.__exit__(kind, error, trace)
-        except asyncio.TimeoutError as timeout:
+        except TimeoutError as timeout:
             error = timeout
             raise
         finally:

@@ -52,7 +52,6 @@ ONLY_UNIX: dict[ModuleType, tuple[str, ...]] = {
     time: ("CLOCK_", "clock_"),
 }
 UNIX_MODULES = ("fcntl", "grp", "pwd", "resource", "termios")
-WINDOWS_TICK_NS = 15_625_000  # The resolution of `monotonic` before Python 3.13.
 
 
 def remove(names: dict[ModuleType, tuple[str, ...]]) -> None:
@@ -77,9 +76,6 @@ def imitate(platform: str) -> None:
     if platform == "win32":
         remove(ONLY_UNIX)
         sys.modules.update(dict.fromkeys(UNIX_MODULES))
-        exact = time.monotonic_ns
-        time.monotonic_ns = lambda: exact() // WINDOWS_TICK_NS * WINDOWS_TICK_NS
-        time.monotonic = lambda: time.monotonic_ns() / 1e9
 
 
 class Handler(BaseHTTPRequestHandler):

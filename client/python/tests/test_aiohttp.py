@@ -113,7 +113,7 @@ class Guarding(AiohttpStage):
     async def test_the_policys_timeout_interrupts_a_request(self):
         client = self.client(agent := self.agent("timeout: 200ms"))
         self.by_page(client.service(self.name))
-        with self.assertRaises(asyncio.TimeoutError):
+        with self.assertRaises(TimeoutError):
             await self.get(self.caller(client), "hang", timeout=aiohttp.ClientTimeout(None))
         await self.until(lambda: agent.service(self.name)["window"]["failed"] == 1)
 
@@ -147,7 +147,7 @@ class Queue(AiohttpStage):
     async def test_giving_up_in_the_queue_is_no_timeout_of_the_service(self):
         http, _ = await self.occupied()
         for timeout in (aiohttp.ClientTimeout(connect=0.05), aiohttp.ClientTimeout(total=0.05)):
-            with self.assertRaises(asyncio.TimeoutError):
+            with self.assertRaises(TimeoutError):
                 await self.get(http, timeout=timeout)
         self.assertEqual(self.fake.outcomes(self.name), [("timeout", "pool_timeout")])
 
@@ -157,7 +157,7 @@ class Queue(AiohttpStage):
         queued = asyncio.ensure_future(self.get(http, "hang", timeout=aiohttp.ClientTimeout(1.5)))
         await asyncio.sleep(1)
         first.cancel()
-        with self.assertRaises(asyncio.TimeoutError):
+        with self.assertRaises(TimeoutError):
             await queued
         self.assertEqual(self.results(), ["abandoned", "abandoned"])
         self.assertLess(record.call_args.args[1][1], 1_000_000)
@@ -191,7 +191,7 @@ class Uploads(AiohttpStage):
         self.assertEqual([call.args[1][1] is not None for call in record.call_args_list], [True, False, False])
 
     async def test_cancelling_a_long_upload_does_not_count(self):
-        with self.assertRaises(asyncio.TimeoutError):
+        with self.assertRaises(TimeoutError):
             await asyncio.wait_for(self.post(io.BytesIO(LAST_CHUNK * 200_000), LAST_CHUNK, None), 0.5)
         self.assertEqual(self.results(), [])
 
@@ -213,7 +213,7 @@ class Uploads(AiohttpStage):
             self.source(aiohttp.SocketTimeoutError()),
             self.source(stalls=True),
         ):
-            with self.assertRaises((aiohttp.ClientError, asyncio.TimeoutError)):
+            with self.assertRaises((aiohttp.ClientError, TimeoutError)):
                 await self.post(source, LAST_CHUNK, timeout=aiohttp.ClientTimeout(0.3))
             self.assertEqual(self.results(), [])
 
@@ -277,7 +277,7 @@ class Balancing(AiohttpStage):
     async def test_an_address_that_freezes_in_the_handshake_is_reported(self):
         self.pods.answer, self.pods.frozen = [A, B], {A}
         self.fake.open_breaker(f"{self.name}/{B}:{self.pods.port}")
-        with self.assertRaises(asyncio.TimeoutError):
+        with self.assertRaises(TimeoutError):
             await self.get(self.caller(), timeout=aiohttp.ClientTimeout(1))
         self.assertEqual(self.fake._instances_of(self.name).get(f"{A}:{self.pods.port}").failures, 1)
 

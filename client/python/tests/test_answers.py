@@ -269,7 +269,7 @@ class Answers(unittest.TestCase):
 
         async def give_up() -> None:
             for call in (self.service.guard(hang), self.service.guard(lambda: hang()), in_context, read):
-                with self.assertRaises(asyncio.TimeoutError):
+                with self.assertRaises(TimeoutError):
                     await asyncio.wait_for(call(), 0.02)
 
         asyncio.run(give_up())

@@ -73,7 +73,7 @@ class AsyncGuard(FastStage):
 
     async def test_the_timeout_of_the_policy_applies(self):
         self.start("timeout: 1s")
-        with self.assertRaises(asyncio.TimeoutError):
+        with self.assertRaises(TimeoutError):
             await self.pay.call(asyncio.sleep, PATIENCE)
         self.assertEqual(self.counts(), (1, 1, 0))
 

@@ -153,7 +153,7 @@ class BothApis:
         calls = [await self.start(channel, kind, request) for kind, request in zip(KINDS, requests, strict=True)]
         self.assertFalse(any(call.done() for call in calls))
         holder.cancel()
-        self.assertEqual([status for status, _ in await asyncio.gather(*map(self.finish, calls, KINDS))], ["OK"] * 4)
+        self.assertEqual([status for status, _ in await asyncio.gather(*map(self.finish, calls, KINDS, strict=True))], ["OK"] * 4)
         self.assertEqual(self.stock.requests, [b"hang", *requests])
 
     async def test_a_waiting_call_keeps_its_message(self) -> None:
@@ -324,7 +324,7 @@ class Async(BothApis, GrpcStage):
     async def test_cancelling_the_task_cancels_its_call(self) -> None:
         _, channel, holder = await self.waiting_channel()
         for call in (await self.start(channel, UNARY, b"reply"), holder):
-            with self.assertRaises(asyncio.TimeoutError):
+            with self.assertRaises(TimeoutError):
                 await asyncio.wait_for(call, 0.05)
             self.assertTrue(call.cancelled())
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import inspect
 
 import breakerd
 
@@ -27,9 +28,9 @@ class Guard(Stage):
 
         self.assertEqual((charge(5), charge.__name__, service.call(abs, -7)), (20, "charge", 7))
         self.assertEqual(asyncio.run(charge_later(0)), 0)
-        self.assertTrue(asyncio.iscoroutinefunction(charge_later))
+        self.assertTrue(inspect.iscoroutinefunction(charge_later))
         self.assertRaises(ZeroDivisionError, charge, 0)
-        with self.assertRaises(asyncio.TimeoutError):
+        with self.assertRaises(TimeoutError):
             asyncio.run(charge_later(60))
         window = agent.counted("payments", 5)["window"]
         self.assertEqual((window["total"], window["failed"], window["timeouts"]), (5, 2, 1))

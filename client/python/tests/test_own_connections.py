@@ -89,7 +89,7 @@ class OwnConnections(Stage):
             async with guard(plain, self.fake, lambda request: "other" if request.url.path == "/held" else "web") as http:
                 held = asyncio.ensure_future(http.get(f"{self.server.url}/held"))
                 await asyncio.to_thread(wait_for, "the request", lambda: self.server.seen)
-                with self.assertRaises(asyncio.TimeoutError), self.fake.service("web").acquire():
+                with self.assertRaises(TimeoutError), self.fake.service("web").acquire():
                     await asyncio.wait_for(http.get(self.server.url), 0.2)
                 held.cancel()
 

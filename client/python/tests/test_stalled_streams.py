@@ -28,7 +28,7 @@ from .stage import PATIENCE, Stage, wait_for
 
 GOOD, STALL = ("success", None), ("timeout", None)
 SILENCE, TIMEOUT = 0.15, 0.4  # Seconds: the shortest patience and long silence, and a read timeout beyond them.
-TIMEOUTS = (httpx.ReadTimeout, requests.ConnectionError, asyncio.TimeoutError)
+TIMEOUTS = (httpx.ReadTimeout, requests.ConnectionError, TimeoutError)
 
 
 class Events(test_http.Web):
@@ -202,7 +202,7 @@ class Aiohttp(EachAsyncAdapter, Streams):
         async def run():
             async with self.opened(f"http://{self.host}/d{'p' * 25}d", PATIENCE) as read:
                 while True:
-                    with suppress(asyncio.TimeoutError):
+                    with suppress(TimeoutError):
                         if not await asyncio.wait_for(read(), 0.2):
                             return
 

@@ -56,7 +56,8 @@ async def awaited(answer: Awaitable[Any], permit: Permit) -> Any:
         # If an asyncio loop runs, asyncio is already imported. Other event loops get no time-out.
         asyncio = limit is not None and sys.modules.get("asyncio")
         if limit is not None and asyncio and asyncio._get_running_loop() and asyncio.current_task():
-            found = await within(limit, answer, asyncio)
+            async with asyncio.timeout(limit):
+                found = await answer
         else:
             found = await answer
     except BaseException as error:
@@ -72,23 +73,6 @@ def followed_result(found: Any, answer: Awaitable[Any], permit: Permit) -> Any:
     if found is answer or (hasattr(type(found), "__await__") and not _is_pending(type(found))):
         return _complete(found, permit)
     return followed(found, permit)
-
-
-async def within(limit: float, answer: Awaitable[Any], asyncio: Any) -> Any:
-    """Awaits in the caller's task and context, which `wait_for` does only since Python 3.12."""
-    if hasattr(asyncio, "timeout"):
-        async with asyncio.timeout(limit):
-            return await answer
-    task, expired = asyncio.current_task(), list[bool]()
-    timer = asyncio.get_running_loop().call_later(limit, lambda: expired.append(task.cancel()))
-    try:
-        return await answer
-    except asyncio.CancelledError as error:
-        if expired:
-            raise asyncio.TimeoutError from error
-        raise
-    finally:
-        timer.cancel()
 
 
 def _is_pending(kind: type) -> bool:

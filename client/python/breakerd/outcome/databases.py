@@ -7,7 +7,6 @@ because drivers have no code for a lost connection.
 from __future__ import annotations
 
 import re
-import sys
 from collections.abc import Collection
 
 from . import guesses
@@ -70,15 +69,13 @@ def _sql_code(error: BaseException, is_db_api: bool, message: str) -> str | None
 
 
 def _of_db_api(names: set[str], packages: set[str], message: str) -> str:
-    if "sqlite3" in packages and sys.version_info < (3, 11) and not names & {"InterfaceError", "ProgrammingError"}:
-        return "sqlite_19" if "IntegrityError" in names else guesses.code_in_message(message, is_sqlite=True) or "sqlite_1"
     if names & STATEMENT_ERRORS:
         return "constraint" if "IntegrityError" in names else "misuse"
     if "sqlite3" in packages and "InterfaceError" in names:
         return "misuse"
     if guesses.is_named_timeout(names):
         return "timeout"
-    if code := guesses.code_in_message(message, is_sqlite=False):
+    if code := guesses.code_in_message(message):
         return code
     if TIMED_OUT.search(message):
         return "timeout"

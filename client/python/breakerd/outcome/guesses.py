@@ -106,10 +106,9 @@ def is_oversized_grpc_message(message: str) -> bool:
     return "message larger than max" in message or "message after decompression larger than max" in message
 
 
-def code_in_message(message: str, *, is_sqlite: bool) -> str | None:
-    """Returns the code for an error of a driver that gives none: libpq while it connects, and `sqlite3` before Python 3.11."""
-    patterns = SQLITE_MESSAGES if is_sqlite else MESSAGES
-    return next((code for pattern, code in patterns.items() if re.search(pattern, message, re.IGNORECASE)), None)
+def code_in_message(message: str) -> str | None:
+    """Returns the code for an error of a driver that gives none, such as libpq while it connects."""
+    return next((code for pattern, code in MESSAGES.items() if re.search(pattern, message, re.IGNORECASE)), None)
 
 
 def _frames(error: BaseException) -> Iterator[FrameType]:
@@ -152,14 +151,4 @@ MESSAGES = {
     r'database ".*" does not exist': "sql_3d000",
     r"cursor.* closed|in progress|no result|unread result|did not affect any rows|released back|failed transaction": "misuse",
     r"number of parameters|same thread|permission denied for": "misuse",
-}
-SQLITE_MESSAGES = {
-    "^database is locked": "sqlite_5",
-    "^out of memory": "sqlite_7",
-    "^interrupted$": "sqlite_9",
-    "^disk I/O": "sqlite_10",
-    "^database disk image": "sqlite_11",
-    "^database or disk": "sqlite_13",
-    "^unable to open": "sqlite_14",
-    "^file is not a": "sqlite_26",
 }

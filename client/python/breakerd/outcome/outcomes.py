@@ -247,8 +247,7 @@ def _is_goaway(error: BaseException) -> bool:
     if not is_of_type(error, "httpx.TransportError"):
         return False
     if (text := text_of(error)).startswith("<ConnectionTerminated"):
-        # Before Python 3.11, the message has the code's name.
-        return "error_code:0," in text or ".NO_ERROR," in text
+        return "error_code:0," in text
     return guesses.has_lost_goaway(error)
 
 
