@@ -62,7 +62,7 @@ class Caller:
         self._reader = asyncio.create_task(self._read())
 
     @classmethod
-    async def start(cls, command: list[str], environment: dict[str, str], log: Path) -> "Caller":
+    async def start(cls, command: list[str], environment: dict[str, str], log: Path) -> Caller:
         pipe = asyncio.subprocess.PIPE
         with log.open("wb") as errors:
             return cls(

@@ -65,14 +65,14 @@ def reads_healthy(guarded: Trial, twin: Trial) -> Iterator[str]:
         yield f"the verdicts were {sorted(verdicts)}"
 
 
-async def sick_streams(trial: Trial, fault: FlowFault, timeout: float = TIMEOUT, **repaired: Any) -> None:
+async def sick_streams(trial: Trial, fault: FlowFault, patience: float = TIMEOUT, **repaired: Any) -> None:
     guard = {"around": trial.name} if fault is FlowFault.ERROR_EVENT else {}
     await warm_up(trial, **guard)
     trial.service.flows.set_fault(fault)
     sick = []
     for phase in ("onset", "sick"):
         trial.phase = phase
-        sick.append(await trial.start_steadily(RATE, SICK_PHASE, STREAM | guard | {"timeout": timeout}))
+        sick.append(await trial.start_steadily(RATE, SICK_PHASE, STREAM | guard | {"timeout": patience}))
     await trial.note_verdict()
     trial.service.flows.set_fault(None)
     await asyncio.gather(*sick, recover(trial, STREAM | guard | repaired))
@@ -134,7 +134,7 @@ def sick_cases() -> Iterator[Case]:
     stall = partial(sick_streams, fault=FlowFault.STALLS_BEFORE_DATA)
     yield case(
         "sick-streams/long-timeout",
-        partial(stall, timeout=PATIENT),
+        partial(stall, patience=PATIENT),
         judge=partial(spares_the_service, ["onset", "sick"], WAITING_MAX),
     )
     yield case("sick-streams/long-streams-after-the-repair", partial(stall, **LONG | {"flow": 8}))

@@ -127,16 +127,16 @@ class Trial:
     async def alternate(self, rate: float, seconds: float, *kinds: dict[str, Any]) -> None:
         await (await self.start_steadily(rate, seconds, *kinds))
 
-    async def _send(self, call: Call, query: answers.Query, sent: dict[str, Any], timeout: float, attempts: int) -> None:
+    async def _send(self, call: Call, query: answers.Query, sent: dict[str, Any], seconds: float, attempts: int) -> None:
         url = f"{self.origin}/?{urlencode(query)}"
         length = answers.body_length(query) if sent.get("read") in (None, "events") else 0
         self.waiting += 1
         self.most_waiting = max(self.most_waiting, self.waiting)
         for _ in range(attempts):
             began = time.monotonic()
-            _, words = await self._caller.ask("send", client=self._client, url=url, timeout=round(timeout * 1000), **sent)
+            _, words = await self._caller.ask("send", client=self._client, url=url, timeout=round(seconds * 1000), **sent)
             # A client that times each phase can answer after the timeout.
-            call.answer = " ".join(words) + (" late" if time.monotonic() - began > timeout else "")
+            call.answer = " ".join(words) + (" late" if time.monotonic() - began > seconds else "")
             if words[0] != "failed":
                 break
             self.errors[" ".join(words[1:])[:100]] += 1

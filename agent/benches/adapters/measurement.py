@@ -26,7 +26,7 @@ class Cost:
     balance_ratio: float
 
     @classmethod
-    def of(cls, rounds: list[Round]) -> "Cost":
+    def of(cls, rounds: list[Round]) -> Cost:
         guarded, balance = (round(median(each[mode] / each["plain"] for each in rounds), 3) for mode in MODES[1:])
         return cls(round(median(each["plain"] for each in rounds), 1), guarded, balance)
 

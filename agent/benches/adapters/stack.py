@@ -38,7 +38,7 @@ class Stack:
             self._port = self._serve(address, self._port)
         self._start_agent()
 
-    def start_caller(self, command: list[str], mode: str) -> "Caller":
+    def start_caller(self, command: list[str], mode: str) -> Caller:
         return Caller(self._spawn(mode, *WITH_HOSTS, *command, mode, f"http://{NAME}:{self._port}/"), self._log(mode))
 
     def counted_calls(self) -> int:

@@ -31,7 +31,7 @@ async def is_answered(port: int, route: str, token: int) -> bool:
 
     try:
         response = await asyncio.wait_for(fetch(), DEADLINE)
-    except (ConnectionError, TimeoutError):
+    except ConnectionError, TimeoutError:
         return False
     return response.startswith(b"HTTP/1.0 200") and response.endswith(b"\r\n\r\n%d" % token)
 

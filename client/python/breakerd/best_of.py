@@ -5,8 +5,6 @@ from the function's recent outcomes (Thompson sampling), so a function known to 
 few outcomes still gets tried. Older outcomes weigh less.
 """
 
-from __future__ import annotations
-
 import inspect
 import random
 from collections.abc import Callable

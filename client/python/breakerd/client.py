@@ -1,7 +1,5 @@
 """Finds the host's agent, connects to it, and lets calls go ahead while it is unavailable."""
 
-from __future__ import annotations
-
 import atexit
 import functools
 import logging
@@ -15,7 +13,6 @@ from collections.abc import Callable, Collection
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from time import monotonic, monotonic_ns
-from typing import TypeVar
 
 from .balance.upstreams import Upstreams
 from .base import forks, loops, mistakes, system
@@ -67,8 +64,6 @@ from .retries import Budgets
 from .service import Function, Service
 from .wait.queues import Queues
 from .wait.waiting import WaitingService, checked_wait
-
-T = TypeVar("T")
 
 
 @dataclass
@@ -607,7 +602,7 @@ class Client:
                 return refund
         return None
 
-    def _converse(self, request: Callable[[Session], T]) -> tuple[Session, T]:
+    def _converse[T](self, request: Callable[[Session], T]) -> tuple[Session, T]:
         """Makes a request, and repeats it on a new connection if the old one has ended."""
         session = self._connected()
         try:

@@ -5,8 +5,6 @@ combined state of a name and its parents. Each call also records the state that 
 the polling interval.
 """
 
-from __future__ import annotations
-
 import contextvars
 import inspect
 import threading

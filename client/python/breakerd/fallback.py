@@ -1,7 +1,5 @@
 """Answers rejected and failed calls: by the policy's rule, and then by the caller's function."""
 
-from __future__ import annotations
-
 import inspect
 import json
 import logging
@@ -10,7 +8,7 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from contextvars import ContextVar
 from dataclasses import dataclass
-from typing import Any, Generic, Literal, Protocol, TypeVar
+from typing import Any, Literal, Protocol
 
 from .base import mistakes
 from .base.wire import CACHED, DEFAULT, DEGRADED
@@ -22,12 +20,11 @@ from .outcome.classifier import Classifier, Classify
 from .outcome.outcomes import FAILURES, GOOD, as_reported, is_negative, is_unserved, of_answer
 from .outcome.results import IGNORED, SUCCESS
 
-T = TypeVar("T")
 Function = Callable[..., Any]
 
 
 @dataclass(frozen=True)
-class Answer(Generic[T]):
+class Answer[T]:
     """The result of a function that is decorated with `Service.policy_fallback`.
 
     `source` says where `value` comes from: the call itself (`fresh`), an earlier call with the same key (`cached`), the

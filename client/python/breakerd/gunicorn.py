@@ -18,8 +18,6 @@ version.
 - `worker.breakerd_processes()` returns the current number of workers.
 """
 
-from __future__ import annotations
-
 import functools
 import importlib
 import mmap

@@ -1,7 +1,5 @@
 """The breakers that decide calls while no agent answers."""
 
-from __future__ import annotations
-
 import functools
 import math
 import threading

@@ -1,7 +1,5 @@
 """Gives each request of a WSGI or ASGI application its own scope, until its response has ended."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping, Sized
 from typing import Any, cast
 

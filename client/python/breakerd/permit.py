@@ -1,7 +1,5 @@
 """Permits, which allow a call and report its outcome."""
 
-from __future__ import annotations
-
 import functools
 import logging
 import threading
@@ -9,7 +7,7 @@ import weakref
 from collections.abc import Callable
 from contextvars import ContextVar
 from time import monotonic_ns
-from typing import Protocol, TypeVar
+from typing import Protocol, Self
 
 from .base import forks, mistakes
 from .base.timer import STREAM_WAIT, timer
@@ -51,7 +49,6 @@ from .pool.pool import Worker
 from .pool.progress import RequestCall
 from .pool.slots import Ticket
 
-Self = TypeVar("Self", bound="Permit")
 # The outcome, microseconds, the kind of failure, whose fault, and the class names of the exception with any wait last.
 Call = tuple[int, int | None, str | None, int, tuple[str, ...]]
 
@@ -216,7 +213,7 @@ class Permit:
             attempt.has_retry_after |= is_in_headers(headers)
         self._end(*outcome, None, wait_in_headers(outcome[1], headers))
 
-    def __enter__(self: Self) -> Self:
+    def __enter__(self) -> Self:
         self._enclose()
         return self
 

@@ -1,7 +1,5 @@
 """The rejection of a call."""
 
-from __future__ import annotations
-
 
 class Rejected(Exception):
     """Raised when a breaker or a limit rejects a call. The call was not sent.

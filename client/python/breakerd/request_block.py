@@ -1,17 +1,13 @@
 """Marks a block or a function as one request."""
 
-from __future__ import annotations
-
 import functools
 import inspect
 from collections.abc import Callable
 from contextlib import ExitStack
-from typing import Any, TypeVar, cast
+from typing import Any, cast
 
 from .base import forks
 from .pool.progress import Binding, RequestScope, current_request, request_scope
-
-F = TypeVar("F", bound=Callable[..., Any])
 
 
 def request() -> RequestBlock:
@@ -57,7 +53,7 @@ class RequestBlock:
     async def __aexit__(self, *_: object) -> None:
         self.__exit__()
 
-    def __call__(self, function: F) -> F:
+    def __call__[F: Callable[..., Any]](self, function: F) -> F:
         if inspect.isgeneratorfunction(function) or inspect.isasyncgenfunction(function):
             raise TypeError("a generator runs after its function returns; put breakerd.request() around the code that reads it")
 

@@ -1,7 +1,5 @@
 """Decides which HTTP requests an adapter with the option `repeatable` may send twice."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 from contextvars import ContextVar

@@ -1,7 +1,5 @@
 """A retry predicate and a wait function for tenacity. They take its retry state, but this module does not import it."""
 
-from __future__ import annotations
-
 import math
 import random
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """One service, and the ways to guard a call to it."""
 
-from __future__ import annotations
-
 import functools
 import inspect
 import math
@@ -11,7 +9,7 @@ from collections.abc import Callable, Collection, Coroutine
 from contextlib import AbstractAsyncContextManager, suppress
 from time import monotonic_ns
 from types import FunctionType
-from typing import Any, ParamSpec, Protocol, TypeVar, overload
+from typing import Any, Protocol, overload
 
 from .base import forks
 from .base.forks import unforked
@@ -53,9 +51,6 @@ from .pool.slots import SlotLentError
 from .rejected import CODE_BY_STATE, EVIDENCE, STATES, WHOSE, Rejected
 from .retries import Retries, RetrySource
 
-P = ParamSpec("P")
-T = TypeVar("T")
-F = TypeVar("F", bound=Callable[..., Any])
 Function = Callable[..., Any]
 
 
@@ -86,11 +81,11 @@ class PolicyDecorator(Protocol):
     """Makes a function return an `Answer`."""
 
     @overload
-    def __call__(  # type: ignore[overload-overlap]
+    def __call__[**P, T](  # type: ignore[overload-overlap]
         self, function: Callable[P, Coroutine[Any, Any, T]], /
     ) -> Callable[P, Coroutine[Any, Any, FallbackAnswer[T]]]: ...
     @overload
-    def __call__(self, function: Callable[P, T], /) -> Callable[P, FallbackAnswer[T]]: ...
+    def __call__[**P, T](self, function: Callable[P, T], /) -> Callable[P, FallbackAnswer[T]]: ...
 
 
 class Service:
@@ -276,19 +271,19 @@ class Service:
         permit._was_guard = True
         return self._announce(permit)
 
-    def call(self, function: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> T:
+    def call[**P, T](self, function: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> T:
         """Acquires a permit, calls the function, and reports the outcome."""
         run: Any = self._run_async if _is_async(function) else self._run
         answer: T = run(function, None, args, kwargs)
         return answer
 
     @overload
-    def guard(
+    def guard[F: Function](
         self, function: F, *, fallback: Function | None = None, on_failure: bool = False, classify: Classify | None = None
     ) -> F: ...
 
     @overload
-    def guard(
+    def guard[F: Function](
         self, *, fallback: Function | None = None, on_failure: bool = False, classify: Classify | None = None
     ) -> Callable[[F], F]: ...
 
@@ -338,7 +333,7 @@ class Service:
 
         return _disguised(function, call, call_async)
 
-    def choose(
+    def choose[T](
         self,
         instances: Collection[str],
         function: Callable[[str], T],
@@ -375,7 +370,7 @@ class Service:
         answer: T = run(function, fallback, on_failure, classify)
         return answer
 
-    def choose_in_order(
+    def choose_in_order[T](
         self,
         instances: Collection[str],
         function: Callable[[str], T],

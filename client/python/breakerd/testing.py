@@ -1,7 +1,5 @@
 """A test double for applications: breakers that a test controls, without an agent."""
 
-from __future__ import annotations
-
 import functools
 import json
 import threading

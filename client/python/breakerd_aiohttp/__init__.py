@@ -29,8 +29,6 @@ from an iterable or a pipe reports no latency either. Its source may fail or sta
 lost connection count.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from aiohttp import ClientConnectorError, ClientHandlerType, ClientRequest, ClientResponse

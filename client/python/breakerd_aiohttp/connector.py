@@ -1,7 +1,5 @@
 """A connector that separates the wait for a free connection from the service's latency, and implements `balance`."""
 
-from __future__ import annotations
-
 import functools
 import weakref
 from typing import Any, cast

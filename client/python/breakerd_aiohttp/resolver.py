@@ -1,7 +1,5 @@
 """Orders a resolver's answer for each new connection. aiohttp's DNS cache would rotate that order, so this one replaces it."""
 
-from __future__ import annotations
-
 import asyncio
 import math
 import socket

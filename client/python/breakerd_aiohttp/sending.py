@@ -1,7 +1,5 @@
 """An allowed request of aiohttp, from its wait for a connection to the end of its body."""
 
-from __future__ import annotations
-
 import asyncio
 import functools
 import weakref

@@ -1,7 +1,5 @@
 """Shows a stream's `StreamBody` the reads of the program, which uses aiohttp's reader directly."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

@@ -9,10 +9,8 @@ The channel is wrapped, because gRPC's client interceptors change how calls beha
 you set `grpc.max_reconnect_backoff_ms`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
-from typing import TypeVar, cast
+from typing import cast
 
 import grpc
 
@@ -25,10 +23,8 @@ from .servers import AsyncServerInterceptor, ServerInterceptor
 
 __all__ = ["AsyncServerInterceptor", "ServerInterceptor", "guard", "reachable", "service_of"]
 
-Channel = TypeVar("Channel", grpc.Channel, grpc.aio.Channel)
 
-
-def guard(
+def guard[Channel: (grpc.Channel, grpc.aio.Channel)](
     channel: Channel, client: breakerd.Client, key: Callable[[str], str] = service_of, *, wait: float | None = None
 ) -> Channel:
     """Returns a channel that guards each call. Closing it closes the wrapped channel.

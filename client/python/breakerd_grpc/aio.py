@@ -1,7 +1,5 @@
 """The guarded channel of `grpc.aio`."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterable, AsyncIterator, Awaitable, Callable, Generator, Iterable
 from contextlib import suppress
@@ -116,7 +114,7 @@ class _Call(Handle):
         try:
             with report.receiving():
                 return await read(call)
-        except (grpc.RpcError, grpc.aio.UsageError, StopAsyncIteration):
+        except grpc.RpcError, grpc.aio.UsageError, StopAsyncIteration:
             raise
         except Exception as error:
             # A call never gets a status if its metadata is invalid, or an interceptor fails.

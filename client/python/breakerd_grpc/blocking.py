@@ -1,7 +1,5 @@
 """The guarded channel of gRPC's blocking API."""
 
-from __future__ import annotations
-
 import contextvars
 import threading
 from collections import deque

@@ -1,7 +1,5 @@
 """The code that the guarded channels of `grpc` and `grpc.aio` share."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from typing import Any, ClassVar
 

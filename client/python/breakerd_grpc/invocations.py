@@ -1,7 +1,5 @@
 """Takes a call from its stub to its permit, and then starts it."""
 
-from __future__ import annotations
-
 import copy
 import math
 import threading

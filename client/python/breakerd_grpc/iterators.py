@@ -1,7 +1,5 @@
 """Follows a stream for which an interceptor, such as OpenTelemetry's, returns a bare iterator instead of gRPC's call."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from concurrent.futures import Future, InvalidStateError
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Turns the end of a call into its outcome."""
 
-from __future__ import annotations
-
 import inspect
 import threading
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Gives each call of a server its own request scope, and tells the agent which services the server handles."""
 
-from __future__ import annotations
-
 import functools
 import inspect
 from collections.abc import AsyncIterator, Callable, Iterable, Iterator

@@ -1,7 +1,5 @@
 """Stands in for gRPC's calls, if they end before they are sent."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Generator
 from typing import Any, NoReturn

@@ -48,14 +48,12 @@ unless a wrapper of the transport hides that wait.
 In an async client, a silent DNS server counts as a timeout of the service.
 """
 
-from __future__ import annotations
-
 import copy
 import functools
 import importlib
 from collections.abc import AsyncIterator, Callable, Iterator
 from contextlib import suppress
-from typing import Any, TypeVar, cast
+from typing import Any, cast
 
 import breakerd
 from breakerd.balance.balancing import Detour, Route, Trail
@@ -75,7 +73,6 @@ from .watching import watched
 
 __all__ = ["AsyncBreakerTransport", "BreakerTransport", "RejectedConnectError", "guard", "host_of"]
 
-Http = TypeVar("Http")
 
 _libraries: set[Any] = set()
 for _name in ("httpx", "httpx2"):
@@ -106,7 +103,7 @@ _BYTE_STREAMS = _classes("ByteStream")
 _CLOSED = Reading(NO_PERMIT)
 
 
-def guard(
+def guard[Http](
     http: Http,
     client: breakerd.Client,
     key: Callable[[Any], str] = host_of,

@@ -1,7 +1,5 @@
 """Opens a connection in asyncio or Trio. Attempts overlap, because a task's deadline is unknown and cannot be split."""
 
-from __future__ import annotations
-
 import ipaddress
 import socket
 import sys

@@ -4,8 +4,6 @@ Each attempt runs httpcore's own code on a copy of the connection, whose network
 traces see the name.
 """
 
-from __future__ import annotations
-
 import copy
 import socket
 from collections.abc import Iterator

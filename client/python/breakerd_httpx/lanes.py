@@ -3,8 +3,6 @@
 A synchronous client keeps one such connection to a name.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 from time import monotonic
 from typing import Any

@@ -1,7 +1,5 @@
 """Extends the pools of httpcore and httpcore2, so that they close a retired connection as they would an expired one."""
 
-from __future__ import annotations
-
 import functools
 import math
 from contextlib import suppress

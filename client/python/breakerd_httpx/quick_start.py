@@ -4,8 +4,6 @@ httpcore lowers its limit on streams by acquiring a semaphore 99 times, and yiel
 each new connection would stall all calls, and a cancellation meanwhile would break it. httpcore2 does not yield there.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

@@ -4,8 +4,6 @@ httpcore's own state is not enough: an HTTP/2 connection reads idle while a call
 The count changes only under the pool's lock, or the pool could close a connection that another thread has begun to use.
 """
 
-from __future__ import annotations
-
 import weakref
 from collections.abc import Callable
 from typing import Any

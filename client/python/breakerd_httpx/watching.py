@@ -1,7 +1,5 @@
 """Shows a request's exchange when it waits for httpcore's pool, and whether its connection has died while it was idle."""
 
-from __future__ import annotations
-
 import sys
 from contextlib import suppress
 from typing import Any

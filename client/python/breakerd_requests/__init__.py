@@ -42,8 +42,6 @@ caller's own source of an upload is not counted. Nor is a reset or close before 
 a second. With `pool_block`, time spent waiting for a free connection does not count as the service's latency.
 """
 
-from __future__ import annotations
-
 import copy
 import functools
 import math

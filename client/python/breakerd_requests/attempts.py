@@ -1,7 +1,5 @@
 """Makes a call of each attempt of urllib3's `Retry`. urllib3 still runs the loop, and the application's `Retry` decides."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import AbstractContextManager
 from contextvars import ContextVar

@@ -1,7 +1,5 @@
 """Opens urllib3's connections to chosen addresses. urllib3 still makes the TLS handshake, with the name."""
 
-from __future__ import annotations
-
 import socket
 import sys
 from collections.abc import Iterator

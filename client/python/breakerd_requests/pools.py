@@ -1,7 +1,5 @@
 """Retires the connections of urllib3's pools. A connection is closed only by the thread that has taken it from its pool."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import urllib3

@@ -1,7 +1,5 @@
 """Shows a request's exchange when it waits for urllib3's pool, and whether its connection has died while it was idle."""
 
-from __future__ import annotations
-
 import ssl
 from time import monotonic
 from typing import Any

@@ -7,8 +7,6 @@ Each way is timed in many short rounds, all ways in turn, and the quickest round
 them alike, or none.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable
 

@@ -1,7 +1,5 @@
 """Runs a table of cases with and without a guard, and compares what the server and the caller saw."""
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import gzip
@@ -168,7 +166,7 @@ class Comparison(Stage):
             try:
                 result = run(*args)
                 result = asyncio.run(self.alone(result)) if inspect.iscoroutine(result) else result
-            except (AssertionError, AttributeError, NameError):
+            except AssertionError, AttributeError, NameError:
                 raise
             except Exception as error:
                 result = (type(error), str(error), sorted(vars(error)), type(error.__cause__), type(error.__context__))

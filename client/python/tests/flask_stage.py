@@ -1,7 +1,5 @@
 """Runs `example/` under gunicorn, with a real agent that has the default policy, and checks what its visitors see."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import signal

@@ -6,8 +6,6 @@ It reads one command a line, and prints one line for each:
     serve ADDRESS                                                ->  PORT
 """
 
-from __future__ import annotations
-
 import asyncio
 import functools
 import sys

@@ -1,7 +1,5 @@
 """A gRPC server that acts as each request says, and one way to make calls with either of gRPC's APIs."""
 
-from __future__ import annotations
-
 import asyncio
 import threading
 import unittest
@@ -101,7 +99,7 @@ class GrpcStage(Stage, unittest.IsolatedAsyncioTestCase):
         except grpc.RpcError as error:
             self.error = error
             return error.code().name, messages
-        except (grpc.FutureCancelledError, asyncio.CancelledError):
+        except grpc.FutureCancelledError, asyncio.CancelledError:
             return "CANCELLED", messages
         return "OK", messages
 

@@ -74,7 +74,8 @@ class Caller:
         self.naming = {"key": lambda request: parse_qs(urlsplit(str(request.url)).query)["service"][0]} if named else {}
         self.http = self.open(http2 == "1", pool and int(pool), retries)
 
-    async def call(self, url, timeout, upload=None, source=None, read=None, pause=0, around=None, cancel=None):
+    async def call(self, url, timeout, upload=None, source=None, read=None, pause=0, around=None, cancel=None):  # noqa: ASYNC109
+        """The parameters are the options of the suite's protocol."""
         refuse_if(cancel and not self.is_async)
         body = upload and ((async_pieces if self.is_async else pieces)(int(upload)) if source else b"x" * int(upload))
         send, arguments = self.send, ["POST" if upload else "GET", url, body, int(timeout) / 1000, read]
@@ -120,14 +121,14 @@ class Requests(Caller):
         session.mount("https://", (guarded if self.client else requests.adapters.HTTPAdapter)(**options))
         return session
 
-    def send(self, method, url, body, timeout, read):
-        response = self.http.request(method, url, data=body, timeout=timeout, stream=bool(read))
+    def send(self, method, url, body, seconds, read):
+        response = self.http.request(method, url, data=body, timeout=seconds, stream=bool(read))
         if read:
             self.unread.append(response) if read == "never" else response.close()
         return response.status_code, 0 if read else len(response.content)
 
-    def stream(self, url, timeout, read, pause):
-        with self.http.get(url, timeout=timeout, stream=True) as response:
+    def stream(self, url, seconds, read, pause):
+        with self.http.get(url, timeout=seconds, stream=True) as response:
             return response.status_code, read_events(response.iter_content(None), read, pause)
 
 
@@ -144,32 +145,32 @@ class Httpx(Caller):
 
         return guard(http, self.client, balance=self.balance, **self.naming) if self.client else http
 
-    def begin(self, method, url, body, timeout, read):
+    def begin(self, method, url, body, seconds, read):
         http = self.guard(self.http) if self.guards_each else self.http
-        return http.send(http.build_request(method, url, content=body, timeout=timeout), stream=bool(read))
+        return http.send(http.build_request(method, url, content=body, timeout=seconds), stream=bool(read))
 
-    def send(self, method, url, body, timeout, read):
-        response = self.begin(method, url, body, timeout, read)
+    def send(self, method, url, body, seconds, read):
+        response = self.begin(method, url, body, seconds, read)
         if read:
             self.unread.append(response) if read == "never" else response.close()
         return response.status_code, 0 if read else len(response.content)
 
-    def stream(self, url, timeout, read, pause):
-        with closing(self.begin("GET", url, None, timeout, read)) as response:
+    def stream(self, url, seconds, read, pause):
+        with closing(self.begin("GET", url, None, seconds, read)) as response:
             return response.status_code, read_events(response.iter_bytes(), read, pause)
 
 
 class AsyncHttpx(Httpx):
     is_async = True
 
-    async def send(self, method, url, body, timeout, read):
-        response = await self.begin(method, url, body, timeout, read)
+    async def send(self, method, url, body, seconds, read):
+        response = await self.begin(method, url, body, seconds, read)
         if read:
             self.unread.append(response) if read == "never" else await response.aclose()
         return response.status_code, 0 if read else len(response.content)
 
-    async def stream(self, url, timeout, read, pause):
-        async with aclosing(await self.begin("GET", url, None, timeout, read)) as response:
+    async def stream(self, url, seconds, read, pause):
+        async with aclosing(await self.begin("GET", url, None, seconds, read)) as response:
             return response.status_code, await read_async_events(response.aiter_bytes(), read, pause)
 
     def close(self):
@@ -194,15 +195,15 @@ class Aiohttp(Caller):
             connector=BreakerConnector(balance=self.balance, **options), middlewares=self.middlewares()
         )
 
-    async def send(self, method, url, body, timeout, read):
+    async def send(self, method, url, body, seconds, read):
         own = {"middlewares": self.middlewares()} if self.guards_each else {}
-        response = await self.http.request(method, url, data=body, timeout=self.timeout(total=timeout), **own)
+        response = await self.http.request(method, url, data=body, timeout=self.timeout(total=seconds), **own)
         if read:
             self.unread.append(response) if read == "never" else response.release()
         return response.status, 0 if read else len(await response.read())
 
-    async def stream(self, url, timeout, read, pause):
-        async with self.http.get(url, timeout=self.timeout(total=timeout, sock_read=self.silence)) as response:
+    async def stream(self, url, seconds, read, pause):
+        async with self.http.get(url, timeout=self.timeout(total=seconds, sock_read=self.silence)) as response:
             return response.status, await read_async_events(response.content.iter_any(), read, pause)
 
 

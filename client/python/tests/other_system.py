@@ -6,8 +6,6 @@ It imitates the system: it sets `sys.platform`, and removes what that system lac
 are imported before that, because they would look for the system's native modules.
 """
 
-from __future__ import annotations
-
 import asyncio
 import builtins
 import importlib

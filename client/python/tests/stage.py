@@ -6,8 +6,6 @@
 with a deadline, never for a fixed time.
 """
 
-from __future__ import annotations
-
 import json
 import logging
 import os
@@ -18,13 +16,11 @@ import time
 import unittest
 from collections.abc import Callable
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 from unittest import mock
 
 import breakerd
 from breakerd.link import session
-
-T = TypeVar("T")
 
 # Log output is tested in separate processes.
 logging.getLogger("breakerd").addHandler(logging.NullHandler())
@@ -36,7 +32,7 @@ DEADLINE = 5.0  # The default of 5 ms is too short for a machine that is busy wi
 SLACK = 1.0  # What a busy machine may add to a deadline.
 
 
-def wait_for(what: str, look: Callable[[], T | None]) -> T:
+def wait_for[T](what: str, look: Callable[[], T | None]) -> T:
     """Waits until `look` finds something."""
     until = time.monotonic() + PATIENCE
     while time.monotonic() < until:

@@ -1,7 +1,5 @@
 """Guarded functions that return early: the call ends when the answer completes, and the answer is unchanged."""
 
-from __future__ import annotations
-
 import asyncio
 import concurrent.futures
 import gc

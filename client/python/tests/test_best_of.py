@@ -1,7 +1,5 @@
 """`BestOf` learns to call the function that succeeds first."""
 
-from __future__ import annotations
-
 import asyncio
 import unittest
 

@@ -1,7 +1,5 @@
 """Ordinary calls against one agent."""
 
-from __future__ import annotations
-
 import asyncio
 import struct
 import threading

@@ -1,7 +1,5 @@
 """States, listeners and the local breaker, where they are specific to Python."""
 
-from __future__ import annotations
-
 import contextvars
 import multiprocessing
 import pickle

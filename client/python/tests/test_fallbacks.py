@@ -1,7 +1,5 @@
 """The policy's fallback and retries, where they are specific to Python. The conformance suite has the common rules."""
 
-from __future__ import annotations
-
 import asyncio
 import io
 import unittest

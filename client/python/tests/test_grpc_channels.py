@@ -1,7 +1,5 @@
 """Guarded channels of `grpc` and `grpc.aio`, with a real server."""
 
-from __future__ import annotations
-
 import asyncio
 import functools
 import itertools
@@ -153,7 +151,8 @@ class BothApis:
         calls = [await self.start(channel, kind, request) for kind, request in zip(KINDS, requests, strict=True)]
         self.assertFalse(any(call.done() for call in calls))
         holder.cancel()
-        self.assertEqual([status for status, _ in await asyncio.gather(*map(self.finish, calls, KINDS, strict=True))], ["OK"] * 4)
+        results = await asyncio.gather(*map(self.finish, calls, KINDS, strict=True))
+        self.assertEqual([status for status, _ in results], ["OK"] * 4)
         self.assertEqual(self.stock.requests, [b"hang", *requests])
 
     async def test_a_waiting_call_keeps_its_message(self) -> None:

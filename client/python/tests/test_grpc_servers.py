@@ -1,7 +1,5 @@
 """The server interceptors, and the names that they report."""
 
-from __future__ import annotations
-
 import socket
 import struct
 import tempfile

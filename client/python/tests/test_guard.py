@@ -1,7 +1,5 @@
 """Guarded functions, and what their exceptions and answers say."""
 
-from __future__ import annotations
-
 import asyncio
 import inspect
 

@@ -1,7 +1,5 @@
 """gunicorn runs a copy of the library, which is then replaced. Each response describes its worker."""
 
-from __future__ import annotations
-
 import json
 import os
 import shutil

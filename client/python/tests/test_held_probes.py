@@ -1,7 +1,5 @@
 """No open stream and no returned object holds the permit of a recovering service."""
 
-from __future__ import annotations
-
 import asyncio
 import threading
 import unittest

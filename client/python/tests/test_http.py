@@ -1,7 +1,5 @@
 """Calls made with HTTP libraries, by the adapters and by `guard`."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import socket

@@ -1,7 +1,5 @@
 """Neither the package's modules nor its folders import each other in a circle."""
 
-from __future__ import annotations
-
 import ast
 import graphlib
 import importlib.util

@@ -1,7 +1,5 @@
 """An instance's name has no part of its password, and differs between hosts."""
 
-from __future__ import annotations
-
 import json
 import random
 import re

@@ -1,7 +1,5 @@
 """How calls and reports are affected when an agent or a process goes away."""
 
-from __future__ import annotations
-
 import os
 import signal
 import socket

@@ -1,7 +1,5 @@
 """The client warns about unguarded calls, and only once."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """A program starts and makes its calls on a developer's machine, which has no agent."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """What exceptions say about a service, as libraries really raise them."""
 
-from __future__ import annotations
-
 import concurrent.futures
 import errno
 import functools

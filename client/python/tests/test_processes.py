@@ -1,7 +1,5 @@
 """Processes that end at once, in all the ways in which Python starts and ends them: no outcome is lost."""
 
-from __future__ import annotations
-
 import multiprocessing
 import os
 import subprocess

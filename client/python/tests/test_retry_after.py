@@ -1,7 +1,5 @@
 """`Retry-After` reaches the agent, however the response is made known."""
 
-from __future__ import annotations
-
 import urllib.error
 import urllib.request
 from contextlib import suppress

@@ -30,12 +30,12 @@ from .stage import PATIENCE, wait_for
 VARIABLE = contextvars.ContextVar("variable", default=0)
 
 
-def echo(first: object = 1) -> Generator[Any, Any, None]:
+def echo(first: object = 1) -> Generator[Any, Any]:
     """Yields what it is sent."""
     yield (yield first)
 
 
-def started() -> Generator[Any, Any, None]:
+def started() -> Generator[Any, Any]:
     next(generator := echo())
     return generator
 
@@ -68,7 +68,8 @@ class StoredResponse:
 
 def described(function: Any) -> object:
     tests = (inspect.isfunction, inspect.isgeneratorfunction, inspect.isasyncgenfunction, inspect.iscoroutinefunction)
-    return [test(function) for test in tests], inspect.signature(function), function.__doc__, copy.copy(function) is function
+    details = inspect.signature(function), function.__annotations__, function.__doc__
+    return [test(function) for test in tests], details, copy.copy(function) is function
 
 
 def row(value: object) -> tuple[Any, str]:

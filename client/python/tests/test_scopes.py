@@ -1,7 +1,5 @@
 """Which decorations of a function share cached results."""
 
-from __future__ import annotations
-
 import functools
 import gc
 import unittest

@@ -144,11 +144,11 @@ def pieces_of(iterator):
 
 class Requests(EachAdapter, Streams):
     @asynccontextmanager
-    async def opened(self, url, timeout):
+    async def opened(self, url, seconds):
         with requests.Session() as session:
             session.trust_env = False
             session.mount("http://", BreakerAdapter(self.fake))
-            with session.get(url, stream=True, timeout=timeout) as response:
+            with session.get(url, stream=True, timeout=seconds) as response:
                 yield self.reader(response)
 
     def reader(self, response):
@@ -168,16 +168,16 @@ class RawRequests(Requests):
 
 class Httpx(EachAdapter, Streams):
     @asynccontextmanager
-    async def opened(self, url, timeout):
-        http = guard(httpx.Client(trust_env=False, verify=False, timeout=timeout), self.fake)
+    async def opened(self, url, seconds):
+        http = guard(httpx.Client(trust_env=False, verify=False, timeout=seconds), self.fake)
         with http, http.stream("GET", url) as response:
             yield pieces_of(response.iter_raw())
 
 
 class AsyncHttpx(EachAsyncAdapter, Streams):
     @asynccontextmanager
-    async def opened(self, url, timeout):
-        http = guard(httpx.AsyncClient(trust_env=False, verify=False, timeout=timeout), self.fake)
+    async def opened(self, url, seconds):
+        http = guard(httpx.AsyncClient(trust_env=False, verify=False, timeout=seconds), self.fake)
         async with http, http.stream("GET", url) as response:
             yield functools.partial(anext, response.aiter_raw(), b"")
 
@@ -186,9 +186,9 @@ class Aiohttp(EachAsyncAdapter, Streams):
     limit = "sock_read"
 
     @asynccontextmanager
-    async def opened(self, url, timeout):
+    async def opened(self, url, seconds):
         session = aiohttp.ClientSession(middlewares=[BreakerMiddleware(self.fake)])
-        async with session, session.get(url, timeout=aiohttp.ClientTimeout(**{self.limit: timeout})) as response:
+        async with session, session.get(url, timeout=aiohttp.ClientTimeout(**{self.limit: seconds})) as response:
             yield response.content.readany
 
     def test_a_timeout_counts_only_in_a_read(self):

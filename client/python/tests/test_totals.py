@@ -1,7 +1,5 @@
 """The agent's totals and percentiles follow the calls."""
 
-from __future__ import annotations
-
 import subprocess
 import unittest
 from unittest import mock

@@ -1,7 +1,5 @@
 """Processes send their service name, so the agent learns which service depends on which."""
 
-from __future__ import annotations
-
 import os
 import time
 from unittest import mock

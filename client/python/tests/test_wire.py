@@ -1,7 +1,5 @@
 """The protocol, against the bytes that the Rust library writes."""
 
-from __future__ import annotations
-
 import itertools
 import re
 import unittest

@@ -3,8 +3,6 @@
 An adapter asks before each call, and closes a retired connection once its calls have ended.
 """
 
-from __future__ import annotations
-
 import copy
 import math
 import random

@@ -8,15 +8,13 @@ timeout can fail if it tries two frozen pods in a row.
 As in the plain client, the timeout applies to each address. Connecting can therefore take up to about twice the timeout.
 """
 
-from __future__ import annotations
-
 import math
 import socket
 import ssl
 from collections.abc import Callable, Iterable
 from time import monotonic
 from types import FunctionType, MethodType
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 
 from ..base.hosts import host_name
 from ..choose.instances import InstanceCall
@@ -24,8 +22,6 @@ from ..outcome.outcomes import NOT_MADE, TIMED_OUT, classes_of, of_error
 from ..outcome.results import TIMEOUT, Outcome
 from .balancing import Link, Route
 from .upstreams import Upstream
-
-T = TypeVar("T")
 
 
 class Address(NamedTuple):
@@ -88,7 +84,7 @@ class Dial:
         """Lets the request test an address of this answer, which may be the process's first."""
         self._route.take_test(self._upstream, self._names(self._next_family()), has_room)
 
-    def run(self, connect: Callable[[Address, Limits], T], errors: tuple[type[Exception], ...]) -> tuple[T, Link]:
+    def run[T](self, connect: Callable[[Address, Limits], T], errors: tuple[type[Exception], ...]) -> tuple[T, Link]:
         """Tries one address after another. It fails only after an error of each, or an attempt with the whole timeout."""
         whole = self._timeout or math.inf
         patience = max(min(SLICE_MAX, whole / 3), 2 * self._upstream.connect_time)

@@ -1,7 +1,5 @@
 """Checks the private names of an HTTP client, before an adapter depends on them."""
 
-from __future__ import annotations
-
 import inspect
 from operator import attrgetter
 
@@ -21,7 +19,7 @@ def _has(owner: object, need: str) -> bool:
         if not is_called:
             return True
         parameters = [each for each in inspect.signature(found).parameters.values() if each.name != "self"]
-    except (AttributeError, TypeError, ValueError):
+    except AttributeError, TypeError, ValueError:
         return False
     names = [each.name for each in parameters if each.kind not in (each.VAR_POSITIONAL, each.VAR_KEYWORD)]
     expected = listed.removesuffix("...").replace(",", " ").split()

@@ -1,7 +1,5 @@
 """Orders the addresses of a new connection, for an HTTP client that tries them by itself."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from socket import AF_INET, AF_INET6
 from time import monotonic

@@ -1,7 +1,5 @@
 """An adapter's request with the option `repeatable`, whose second attempt takes another connection."""
 
-from __future__ import annotations
-
 import functools
 import math
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """What the balancing adapters of one client share about each host name."""
 
-from __future__ import annotations
-
 import threading
 from time import monotonic
 

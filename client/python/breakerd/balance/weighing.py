@@ -1,7 +1,5 @@
 """Applies the weights of a service's instances to the addresses of a host name."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable, Collection, Sequence
 

@@ -4,8 +4,6 @@ Names reach other hosts, so an address is built from the parts that the rule rec
 secret. A string with a second reading has no address. All five libraries have the same functions.
 """
 
-from __future__ import annotations
-
 import re
 
 Pairs = list[tuple[str, str]]

@@ -1,7 +1,5 @@
 """Lets a thread, greenlet or task sleep until a time has passed, or any thread wakes it."""
 
-from __future__ import annotations
-
 import math
 import sys
 import threading

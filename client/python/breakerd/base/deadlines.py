@@ -1,7 +1,5 @@
 """Lets an adapter end a call's wait for its permit, if the call has its own deadline and cancellation."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable
 from contextvars import ContextVar

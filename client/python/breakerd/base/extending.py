@@ -1,7 +1,5 @@
 """Adds behaviour to the pools and connections that an HTTP client has created."""
 
-from __future__ import annotations
-
 import copy
 import functools
 from typing import Any

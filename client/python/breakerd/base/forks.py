@@ -10,8 +10,6 @@ A `pthread_atfork` handler could pause that thread, but would need the GIL. It w
 while it waits for a native thread to start a program.
 """
 
-from __future__ import annotations
-
 import os
 import sys
 import threading

@@ -1,7 +1,5 @@
 """Derives a service name from an address, the same way as the clients in other languages."""
 
-from __future__ import annotations
-
 import functools
 
 DEFAULT_PORTS = {"http": 80, "https": 443, "ws": 80, "wss": 443}

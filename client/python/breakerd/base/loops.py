@@ -1,7 +1,5 @@
 """Detects event loops without importing them."""
 
-from __future__ import annotations
-
 import sys
 from contextlib import suppress
 from typing import TYPE_CHECKING

@@ -1,7 +1,5 @@
 """Logs the application's mistakes, which affect only the call that makes them."""
 
-from __future__ import annotations
-
 import logging
 from time import monotonic
 

@@ -1,7 +1,5 @@
 """The agent's rules for service names."""
 
-from __future__ import annotations
-
 import functools
 import re
 

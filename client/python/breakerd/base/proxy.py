@@ -1,7 +1,5 @@
 """Objects that pass for others."""
 
-from __future__ import annotations
-
 import functools
 from collections.abc import Callable
 from types import MethodType

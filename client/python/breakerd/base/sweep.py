@@ -1,7 +1,5 @@
 """Polls objects from a timer's thread, without keeping them alive."""
 
-from __future__ import annotations
-
 import weakref
 from collections.abc import Callable
 from time import monotonic

@@ -3,8 +3,6 @@
 The agent needs Linux. Elsewhere `connect` always fails, so the code that serves a connection may assume Linux once it runs.
 """
 
-from __future__ import annotations
-
 import mmap
 import os
 import socket

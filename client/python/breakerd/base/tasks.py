@@ -1,7 +1,5 @@
 """Starts tasks of asyncio or Trio that have the caller's context, and may outlive the caller."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Awaitable, Callable
 from contextlib import AbstractContextManager, nullcontext, suppress

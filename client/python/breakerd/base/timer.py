@@ -1,7 +1,5 @@
 """Runs functions after a delay. Those of a timer share one thread, which exists only while some are waiting."""
 
-from __future__ import annotations
-
 import threading
 import time
 from collections import deque

@@ -4,8 +4,6 @@ Python imports each module from the files of that moment. So after an upgrade, a
 that expects a new library, or find that its file is gone.
 """
 
-from __future__ import annotations
-
 import importlib
 import sys
 from collections.abc import Iterator
@@ -47,7 +45,8 @@ class PinnedVersion(SourceLoader):
         # An unchanged file is left to Python, which has its bytecode.
         if path is None or _read(path) == self._sources[path]:
             return None
-        return spec_from_file_location(name, path, loader=self)
+        # The stubs still demand `load_module`, which Python has removed.
+        return spec_from_file_location(name, path, loader=self)  # type: ignore[arg-type]
 
     def get_filename(self, fullname: str) -> str:
         return str(self._paths[fullname])

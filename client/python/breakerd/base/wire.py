@@ -1,7 +1,5 @@
 """Constants and encoding of the agent's socket protocol, which `agent/docs/internals/socket.md` specifies."""
 
-from __future__ import annotations
-
 import io
 import re
 import struct

@@ -3,8 +3,6 @@
 Results are pickled, which gives their size and keeps callers from changing them. The bytes never leave the process.
 """
 
-from __future__ import annotations
-
 import io
 import logging
 import pickle

@@ -6,8 +6,6 @@ values match. Plain data matches by type and content, and any other object by id
 used, because it may omit the tenant.
 """
 
-from __future__ import annotations
-
 import functools
 import hashlib
 import sys

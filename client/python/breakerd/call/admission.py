@@ -1,7 +1,5 @@
 """Gets a worker for a call, and then its permit. Threads and asyncio tasks take the same steps, but wait differently."""
 
-from __future__ import annotations
-
 import functools
 from collections.abc import Callable, Generator, Iterator
 from contextlib import closing
@@ -92,7 +90,7 @@ class Admission:
             raise nesting.MustWaitError(self.wait_async)
         return loops.may_block() or origins.is_in_request()
 
-    def _steps(self, wake: Callable[[], None], may_wait: Callable[[], bool]) -> Generator[float, None, None]:
+    def _steps(self, wake: Callable[[], None], may_wait: Callable[[], bool]) -> Generator[float]:
         """Gets the permit, and yields the seconds of each wait on the way. `wake` ends a wait early."""
         worker = new_worker(self._client, self._service)
         account, is_nested = worker.account, nesting.share_worker(worker)

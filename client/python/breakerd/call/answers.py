@@ -10,8 +10,6 @@ So is a connection or a model that an await has returned, even if it can be awai
 During recovery, an answer that is unused or stays open is reported after a second (see `Permit._watch`).
 """
 
-from __future__ import annotations
-
 import inspect
 import sys
 from collections.abc import AsyncGenerator, Awaitable, Callable, Generator, Iterator

@@ -1,7 +1,5 @@
 """One attempt of a call with a wait or an outer permit. It never waits for a worker, and its refusal is not counted."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Protocol
 

@@ -1,7 +1,5 @@
 """Links an attempt of a repeatable call to the guards inside it, so that those of a loser count as cancelled."""
 
-from __future__ import annotations
-
 from contextvars import ContextVar
 from time import monotonic_ns
 

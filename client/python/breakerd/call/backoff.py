@@ -1,7 +1,5 @@
 """Keeps the threads that sleep before they retry a rejected call within their service's share of the workers."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 

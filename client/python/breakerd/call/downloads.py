@@ -3,8 +3,6 @@
 Such a body never counts as in flight.
 """
 
-from __future__ import annotations
-
 import sys
 import weakref
 from collections.abc import Callable

@@ -3,8 +3,6 @@
 It is pure: times are seconds since any fixed moment, and a wait is the time that the program has spent in a read.
 """
 
-from __future__ import annotations
-
 PROMPT_WAIT, PATIENCE_MIN, SILENCE_MIN, MEMORY = 5.0, 0.5, 1.0, 3600.0  # Seconds.
 PROMPT_RUN, RUN_AFTER_LATE = 5, -15
 ENDS_MIN, ENDS_MAX = 5, 10

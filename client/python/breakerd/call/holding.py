@@ -4,8 +4,6 @@ The context refers to such permits weakly, because a dropped permit must be rele
 records them. A service stays on that path once a guard has run inside one of its held permits.
 """
 
-from __future__ import annotations
-
 import weakref
 
 from ..permit import HOLDING, NO_PERMIT, Permit, Scope, enclosing, held, held_permits, is_related, set_enclosing

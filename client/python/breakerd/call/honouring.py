@@ -1,7 +1,5 @@
 """Gets the permit of an inner guard that its outer guard entitles to a call, such as the rollback of a transaction."""
 
-from __future__ import annotations
-
 from time import monotonic_ns
 
 from ..permit import Permit

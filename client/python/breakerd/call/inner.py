@@ -1,7 +1,5 @@
 """Tells a fallback what the guards inside its call have seen, which the call's result may not show."""
 
-from __future__ import annotations
-
 import functools
 from collections.abc import Awaitable, Callable
 from contextlib import suppress

@@ -8,8 +8,6 @@ Once the permit is used up, an inner guard needs a new one. If that is refused, 
 so that a trip cannot reject the rollback of a transaction. The outer guard keeps its slot of `max_concurrent` for these calls.
 """
 
-from __future__ import annotations
-
 import functools
 import sys
 from collections.abc import Awaitable, Callable, Iterator

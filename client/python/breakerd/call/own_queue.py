@@ -12,8 +12,6 @@ as under `max_concurrent`, is always in flight. Every queued call holds its work
 reserve applies to a long queue.
 """
 
-from __future__ import annotations
-
 import math
 from time import monotonic
 

@@ -9,8 +9,6 @@ Calls in flight are counted by reference count: each refers to the `Moment` it b
 without a report is therefore released automatically.
 """
 
-from __future__ import annotations
-
 import itertools
 import mmap
 import os
@@ -20,15 +18,13 @@ import threading
 import weakref
 from collections.abc import Callable, Iterator
 from time import monotonic, monotonic_ns
-from typing import TYPE_CHECKING, NamedTuple, Protocol, TypeVar, cast
+from typing import TYPE_CHECKING, NamedTuple, Protocol, cast
 
 from ..base import system
 from ..base.wire import CALL_US_MAX, LATE, Answer
 from ..outcome.results import ABANDONED, CANCELLED, FAILURE, IGNORED, SERVICE, SUCCESS, TIMEOUT
 from ..permit import IN_FLIGHT, Call, Permit, Target, enclosing, set_enclosing
 from ..pool.pool import Worker
-
-T = TypeVar("T")
 
 
 class Connection(Protocol):
@@ -469,7 +465,7 @@ def holders(reference: Callable[[], object]) -> int:
     return getrefcount(reference()) - 1
 
 
-def taken(pile: list[T]) -> list[T]:
+def taken[T](pile: list[T]) -> list[T]:
     """Removes and returns the items of a list. Items that other threads append meanwhile stay in it."""
     found = pile[:]
     del pile[: len(found)]

@@ -1,17 +1,12 @@
 """Tracks an answer that arrives in pieces."""
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Iterable, Iterator
 from time import monotonic_ns
-from typing import TypeVar
 
 from ..outcome.outcomes import GOOD, is_interruption, is_stream, of_status
 from ..outcome.results import Outcome
 from ..permit import Permit, microseconds_since
-
-T = TypeVar("T")
 
 STALL_MIN_US = 250_000  # No shorter wait between two pieces is a stall.
 
@@ -77,7 +72,7 @@ class Reading(Flow):
             permit.answered(status, headers)
         return reading
 
-    def all_of(self, pieces: Iterable[T]) -> Iterator[T]:
+    def all_of[T](self, pieces: Iterable[T]) -> Iterator[T]:
         """Yields the pieces, then ends the call."""
         self.resume()
         try:

@@ -1,7 +1,5 @@
 """Tells a stream that stalls from one that is only quiet. `agent/docs/internals/lines.md` has the rule."""
 
-from __future__ import annotations
-
 import math
 import weakref
 from contextlib import suppress

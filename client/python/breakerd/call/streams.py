@@ -1,7 +1,5 @@
 """Notices when a stream is expected or established, because it may never end."""
 
-from __future__ import annotations
-
 import functools
 import sys
 import threading

@@ -1,7 +1,5 @@
 """Remembers the services whose streams break early. `agent/docs/internals/lines.md` has the rule."""
 
-from __future__ import annotations
-
 import threading
 from dataclasses import dataclass
 from time import monotonic

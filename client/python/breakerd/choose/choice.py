@@ -3,8 +3,6 @@
 The permit is the service's, unless the instance needs the permission of its own breaker.
 """
 
-from __future__ import annotations
-
 import functools
 import inspect
 from collections.abc import Collection, Iterator

@@ -1,7 +1,5 @@
 """What a process knows about the instances of a service from its own calls."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Sequence
 from contextvars import ContextVar

@@ -1,7 +1,5 @@
 """The lookups and tests of a process, which the agent hears of beside the calls."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from time import monotonic
 

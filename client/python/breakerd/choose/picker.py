@@ -1,7 +1,5 @@
 """The rules that pick an instance from a list. While all are healthy, they look at two entries at most."""
 
-from __future__ import annotations
-
 import itertools
 import random
 from collections.abc import Callable, Iterator, Sequence

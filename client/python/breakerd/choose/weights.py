@@ -1,7 +1,5 @@
 """One connection's exchange on instances: it reports their calls, and receives their weights."""
 
-from __future__ import annotations
-
 import math
 from collections import OrderedDict, defaultdict
 from collections.abc import Callable, Iterator

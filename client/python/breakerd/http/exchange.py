@@ -1,14 +1,12 @@
 """An adapter's HTTP request, from its permit to the response's headers."""
 
-from __future__ import annotations
-
 import functools
 import math
 from collections.abc import AsyncIterable, AsyncIterator, Callable, Iterable, Iterator
 from contextlib import AbstractContextManager, nullcontext
 from contextvars import ContextVar, Token
 from time import monotonic, monotonic_ns
-from typing import Any, TypeVar
+from typing import Any
 
 from ..base import mistakes
 from ..base.names import is_well_formed
@@ -25,8 +23,6 @@ from ..rejected import Rejected
 from ..service import Service
 from .redirects import Redirect, is_redirect
 from .stream_body import StreamBody
-
-T = TypeVar("T")
 
 TIMEOUT_MIN = 0.001  # Seconds. Zero would make a socket non-blocking.
 
@@ -96,7 +92,7 @@ class Exchange:
         self._leave_source(bool(piece))
         return piece
 
-    def pieces(self, source: Iterable[T]) -> Iterator[T]:
+    def pieces[T](self, source: Iterable[T]) -> Iterator[T]:
         """Yields the pieces of an upload."""
         self._enter_source()
         for piece in source:
@@ -105,7 +101,7 @@ class Exchange:
             self._enter_source()
         self._leave_source(False)
 
-    async def async_pieces(self, source: AsyncIterable[T]) -> AsyncIterator[T]:
+    async def async_pieces[T](self, source: AsyncIterable[T]) -> AsyncIterator[T]:
         """Yields the pieces of an upload."""
         self._enter_source()
         async for piece in source:

@@ -4,8 +4,6 @@ Servers and load balancers drop such connections, and the client may learn of th
 about the service.
 """
 
-from __future__ import annotations
-
 from time import monotonic
 
 IDLE = 1.0  # Seconds. No usual idle timeout is shorter, and a busy caller's connections rest for less.

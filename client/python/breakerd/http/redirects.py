@@ -4,8 +4,6 @@ An adapter gets each request of such a chain by itself, and is not told whether 
 redirect waits: the next request of the chain takes its permit over, or the client shows that it returns the redirect.
 """
 
-from __future__ import annotations
-
 import functools
 import weakref
 from contextvars import ContextVar

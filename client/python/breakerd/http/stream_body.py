@@ -3,8 +3,6 @@
 `agent/docs/internals/lines.md` has the rules.
 """
 
-from __future__ import annotations
-
 import threading
 import weakref
 from collections.abc import Callable

@@ -5,8 +5,6 @@ an older failure would have left the default window, and must not open a service
 reason, a success discards the failures before it.
 """
 
-from __future__ import annotations
-
 import threading
 from collections import Counter
 from collections.abc import Callable

@@ -4,8 +4,6 @@ A limit on CPU time delays the reporting thread as it delays the calls. An event
 thread also times a callback in the loop that made the latest calls.
 """
 
-from __future__ import annotations
-
 import math
 import weakref
 from contextlib import suppress

@@ -4,8 +4,6 @@ Waking a thread costs as much as guarding dozens of calls. So each round says wh
 the thread only if it would sleep for too long. A caller must record its news first: any round that begins later then finds it.
 """
 
-from __future__ import annotations
-
 import math
 import threading
 from contextlib import suppress

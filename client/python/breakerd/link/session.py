@@ -10,8 +10,6 @@ GIL is not the agent's silence. A thread that times out leaves the buffers for t
 answers are delivered to callbacks, not to threads.
 """
 
-from __future__ import annotations
-
 import functools
 import itertools
 import math
@@ -589,7 +587,7 @@ class Session:
                 for file in files:
                     self._page = open_page(file)
                     self._ahead = 0 if self._page is None else clock_offset(self._page)
-        except (BlockingIOError, TimeoutError):
+        except BlockingIOError, TimeoutError:
             if wait > silence:
                 # A busy event loop may fire the timer although the answer has arrived.
                 return self._hear(0)

@@ -1,7 +1,5 @@
 """Reads the states of services without taking a permit."""
 
-from __future__ import annotations
-
 from time import monotonic
 from typing import NamedTuple
 

@@ -7,8 +7,6 @@ Failures are reported at once, so they overtake the successes that other process
 therefore shrinks as calls become more frequent, and a process holds back only about `HELD_CALLS`.
 """
 
-from __future__ import annotations
-
 import itertools
 import math
 from collections import OrderedDict

@@ -1,7 +1,5 @@
 """Follows an exception to the exceptions that it wraps."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from contextlib import suppress
 from typing import Any

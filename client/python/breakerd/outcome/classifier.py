@@ -1,7 +1,5 @@
 """Applies the application's `classify` function."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

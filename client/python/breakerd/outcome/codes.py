@@ -3,8 +3,6 @@
 A type is written as its top-level package and its name, because libraries move their classes between private modules.
 """
 
-from __future__ import annotations
-
 import functools
 
 from .error_table import RULES, TYPES

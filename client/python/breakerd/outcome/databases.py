@@ -4,8 +4,6 @@ The most specific evidence decides: the server's code, a type, a class of the DB
 because drivers have no code for a lost connection.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection
 

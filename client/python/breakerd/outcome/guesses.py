@@ -4,8 +4,6 @@ Each keeps a released and documented result that no type or code can give. Do no
 `tests/data/errors.json`, or let the application use `classify`.
 """
 
-from __future__ import annotations
-
 import functools
 import re
 import sys

@@ -1,7 +1,5 @@
 """Remembers for which call an exception was reported, so that an outer guard does not count it again."""
 
-from __future__ import annotations
-
 from typing import Any, NamedTuple
 
 from .results import Outcome

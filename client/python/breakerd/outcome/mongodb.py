@@ -1,7 +1,5 @@
 """Finds the server's code in an error of PyMongo or Motor."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from .causes import attribute

@@ -4,8 +4,6 @@ Libraries and applications wrap errors in their own exception types. An exceptio
 innermost cause that is a rejection, has a code in the error table, carries a status, or is a timeout.
 """
 
-from __future__ import annotations
-
 import errno
 import re
 import socket

@@ -1,7 +1,5 @@
 """Tells an HTTP response from data, because a row may have a column named `status`."""
 
-from __future__ import annotations
-
 import functools
 
 from . import guesses

@@ -1,7 +1,5 @@
 """Reads the wait that a service asks for with `Retry-After`."""
 
-from __future__ import annotations
-
 import math
 import time
 from collections.abc import Iterator
@@ -16,7 +14,7 @@ def wait_of(seconds: float | None) -> tuple[str, ...]:
     """Returns the wait as it follows the kind in a report, or nothing if it is not a positive number."""
     try:
         wait = float(seconds or 0)
-    except (TypeError, ValueError, OverflowError):
+    except TypeError, ValueError, OverflowError:
         mistakes.warn("retry_after", seconds, "the call is reported without a wait")
         return ()
     return (f"{RETRY_AFTER_PREFIX}{math.ceil(min(wait, SECONDS_MAX) * 1000)}",) if 0 < wait < math.inf else ()

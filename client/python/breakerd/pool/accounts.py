@@ -1,7 +1,5 @@
 """A client's use of worker pools: its reports to the agent, and the limits that it gets in reply."""
 
-from __future__ import annotations
-
 import math
 import weakref
 from collections import OrderedDict

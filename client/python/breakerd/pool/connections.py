@@ -3,8 +3,6 @@
 Each call holds one, whichever request or pool of workers it belongs to. All methods need the lock of the pools.
 """
 
-from __future__ import annotations
-
 import weakref
 from collections.abc import Callable, Iterable
 from time import monotonic_ns

@@ -1,7 +1,5 @@
 """Counts the workers of a shared pool that calls without a permit hold, which the agent cannot see."""
 
-from __future__ import annotations
-
 import math
 import weakref
 from collections import Counter

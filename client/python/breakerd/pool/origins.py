@@ -5,8 +5,6 @@ a running request that has none yet, because that worker is busy in any case. A 
 background, and so is one that outlasts all that may have started it.
 """
 
-from __future__ import annotations
-
 import itertools
 import threading
 from collections.abc import Callable

@@ -10,8 +10,6 @@ have no permit, and reports only their number. It may do so for a second after a
 agent keeps learning the latency, and decides every call once the service is slow.
 """
 
-from __future__ import annotations
-
 import math
 import sys
 import threading

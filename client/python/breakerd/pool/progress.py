@@ -3,20 +3,16 @@
 Parallel calls and finalizers share a scope without a lock: each change is one atomic operation.
 """
 
-from __future__ import annotations
-
 import itertools
 from collections.abc import Iterator
 from contextlib import suppress
 from contextvars import ContextVar
 from time import monotonic_ns
-from typing import Generic, NamedTuple, TypeVar
+from typing import NamedTuple
 
 from ..base import forks
 from ..base.names import prefixes
 from .scope_counts import ScopeCounts
-
-T = TypeVar("T")
 
 
 class Progress(NamedTuple):
@@ -93,7 +89,7 @@ class RequestCall:
         return self.scope.progress(self.client, path) if monotonic_ns() < self.until else None
 
 
-class Binding(Generic[T]):
+class Binding[T]:
     """Sets a context variable during a `with` block."""
 
     __slots__ = ("_token", "_value", "_variable")

@@ -3,8 +3,6 @@
 It is pure: times are nanoseconds since any fixed moment.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from typing import NamedTuple
 

@@ -3,8 +3,6 @@
 Everything here needs the lock of the pools.
 """
 
-from __future__ import annotations
-
 from .origins import numbers
 
 

@@ -1,7 +1,5 @@
 """Asks the application's server how many workers it has."""
 
-from __future__ import annotations
-
 import functools
 import importlib
 import os

@@ -1,7 +1,5 @@
 """The rule of a service's own pool. `client/src/reserve/service_pool.rs` is the reference, and explains the fields."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from .reserve import ALLOW, PROMPT_FOR, REJECT, SILENCE_MAX, Reserve, Usage

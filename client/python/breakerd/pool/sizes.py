@@ -3,8 +3,6 @@
 Unless a size is stated or detected, the agent assumes one, and asynchronous code is also limited to 10,000 workers.
 """
 
-from __future__ import annotations
-
 import functools
 import hashlib
 import logging

@@ -1,7 +1,5 @@
 """The slot of `max_concurrent` that an outer guard keeps, and lends to one inner call at a time."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextvars import ContextVar
 from typing import NamedTuple, Protocol

@@ -1,7 +1,5 @@
 """Runs one attempt of a repeatable call, and keeps its result until the call returns or discards it."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import suppress
 from time import monotonic_ns

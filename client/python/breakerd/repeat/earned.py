@@ -1,7 +1,5 @@
 """Allows retries beyond the budget while they succeed. `tests/data/retry_vectors.json` checks the rule in every library."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from ..base.names import SERVICES_MAX, prefixes

@@ -1,7 +1,5 @@
 """Decides when a repeatable call is late, and whether repeating such calls pays. All five libraries have the same rule."""
 
-from __future__ import annotations
-
 import math
 from collections import deque
 

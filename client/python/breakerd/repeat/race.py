@@ -1,7 +1,5 @@
 """Runs the attempts of an async repeatable call. Each has its own task, so that the caller never waits for the loser."""
 
-from __future__ import annotations
-
 import functools
 import math
 from time import monotonic

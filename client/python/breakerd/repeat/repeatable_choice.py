@@ -1,7 +1,5 @@
 """A choice with the option `repeatable`, whose second attempt goes to another instance."""
 
-from __future__ import annotations
-
 import functools
 import inspect
 import math

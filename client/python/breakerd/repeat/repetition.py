@@ -1,7 +1,5 @@
 """Decides whether a repeatable call gets its second attempt, and accounts for it. `agent/docs/repeating.md` has the rule."""
 
-from __future__ import annotations
-
 import math
 import threading
 from collections.abc import Callable
@@ -153,7 +151,7 @@ def _has_waiting_calls(client: RepeatingClient, path: str, target: Service) -> b
 def _spare_permit(client: RepeatingClient, target: Service) -> Permit | None:
     try:
         return nesting.acquire(target, True, nesting.Unentitled(_obtain, client))
-    except (Rejected, _UnsuitableError):
+    except Rejected, _UnsuitableError:
         return None
 
 

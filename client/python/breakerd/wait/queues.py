@@ -1,7 +1,5 @@
 """A client's queues of waiting calls, and their reports. "Waiting calls" in `agent/docs/internals/lines.md` specifies them."""
 
-from __future__ import annotations
-
 import itertools
 import math
 import random

@@ -1,7 +1,5 @@
 """Takes one call through its queue. Threads and tasks take the same steps, but sleep differently."""
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Generator, Iterator
 from contextlib import closing, contextmanager
@@ -60,7 +58,7 @@ class Waiter:
             raise
         self._service._announce(self.permit)
 
-    def _steps(self) -> Generator[float, None, None]:
+    def _steps(self) -> Generator[float]:
         if not self._attempt(self._service):
             with nesting.without_permits(self._service.path, self._is_guard), self._holding_worker() as account:
                 while not (yield from self._wait_in_queue(account)):

@@ -1,7 +1,5 @@
 """The handle of a service whose calls wait for their permits."""
 
-from __future__ import annotations
-
 import inspect
 import sys
 from collections.abc import AsyncGenerator, Awaitable, Callable
