@@ -4,6 +4,7 @@ import importlib
 import pickle
 import types
 import unittest
+from typing import TYPE_CHECKING
 from unittest import mock
 
 import httpx
@@ -15,6 +16,9 @@ from breakerd.testing import FakeClient
 from breakerd_httpx import BreakerTransport, guard
 
 from .pods import for_each_client
+
+if TYPE_CHECKING:
+    from http.client import HTTPMessage
 
 
 def with_another_parameter(method):
@@ -31,6 +35,12 @@ class Differences(unittest.TestCase):
             self.assertIsNone(first_difference(owner, need))
         for need in ("other", "value()", "two(a)", "two(a, c)", "two(a, b, c)", "two(b, ...)", "two.other"):
             self.assertEqual(first_difference(owner, "value", need), need)
+
+    def test_a_type_may_be_imported_only_for_type_checkers(self):
+        def send(headers: HTTPMessage):
+            return headers
+
+        self.assertIsNone(first_difference(types.SimpleNamespace(send=send), "send(headers)"))
 
     def test_an_httpx_client_without_its_transports_is_refused_at_once(self):
         del (http := httpx.Client())._mounts

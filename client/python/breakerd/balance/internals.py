@@ -1,6 +1,7 @@
 """Checks the private names of an HTTP client, before an adapter depends on them."""
 
 import inspect
+from annotationlib import Format
 from operator import attrgetter
 
 
@@ -18,9 +19,11 @@ def _has(owner: object, need: str) -> bool:
         found = attrgetter(name)(owner)
         if not is_called:
             return True
-        parameters = [each for each in inspect.signature(found).parameters.values() if each.name != "self"]
+        # An annotation may name a type that is imported only for type checkers.
+        signature = inspect.signature(found, annotation_format=Format.FORWARDREF)
     except AttributeError, TypeError, ValueError:
         return False
+    parameters = [each for each in signature.parameters.values() if each.name != "self"]
     names = [each.name for each in parameters if each.kind not in (each.VAR_POSITIONAL, each.VAR_KEYWORD)]
     expected = listed.removesuffix("...").replace(",", " ").split()
     if listed.endswith("..."):
