@@ -922,4 +922,6 @@ HANGING_MAX = 16_384  # Services whose hanging streams are remembered: as many a
 # Never matches, which forces the slow path.
 NO_TURN = Turn.nowhere()
 # Types of answers that are complete on return and have no status.
-COMPLETE = frozenset((type(None), bool, int, float, complex, str, bytes, bytearray, list, tuple, dict, set, frozenset))
+COMPLETE = frozenset(
+    (type(None), bool, int, float, complex, str, bytes, bytearray, list, tuple, dict, frozendict, set, frozenset)
+)

@@ -75,6 +75,7 @@ class Scopes(unittest.TestCase):
             "guard": lambda name: self.client.service("api").guard(closure(name)),
             "globals": lambda name: eval(code, modules[name]),
             "data": lambda name: closure({"for": [Pair(Tenant(name), uuid.UUID(int=1)), Decimal(1)]}),
+            "frozen dictionary": lambda name: closure(frozendict(tenant=name)),
             "equal numbers": lambda name: closure({"a": 1, "b": True, "c": 1.0}[name]),
             "recursive": recursive,
             "reused dictionary": reused_dictionary,

@@ -106,7 +106,7 @@ class _Reader:
             return (name, self._identify(value.__self__), value.__qualname__), ()
         if kind is functools.partial:
             return name, (value.func, value.args, value.keywords, vars(value))
-        if kind is dict:
+        if kind in (dict, frozendict):
             return name, value.items()
         if kind in (tuple, list, set, frozenset):
             return name, value
