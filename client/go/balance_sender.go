@@ -79,8 +79,8 @@ func cloneTransport(base *http.Transport) *http.Transport {
 	return clone
 }
 
-// hasOwnProtocol returns whether a clone would lose a registration that affects HTTP requests. Since Go 1.27, that is
-// also how golang.org/x/net/http2 passes its settings.
+// hasOwnProtocol returns whether a clone would lose a registration that affects HTTP requests. That is also how
+// golang.org/x/net/http2 passes its settings.
 func hasOwnProtocol(base *http.Transport) bool {
 	clone := cloneTransport(base)
 	clone.CloseIdleConnections() // This makes net/http register its own protocols.

@@ -33,13 +33,7 @@ func copyBack(original, served *http.Request) {
 	if original.MultipartForm != served.MultipartForm {
 		original.MultipartForm = served.MultipartForm
 	}
-	if hasPattern {
-		to := reflect.ValueOf(original).Elem().FieldByIndex(patternField.Index)
-		if from := reflect.ValueOf(served).Elem().FieldByIndex(patternField.Index); !to.Equal(from) {
-			to.Set(from)
-		}
+	if original.Pattern != served.Pattern {
+		original.Pattern = served.Pattern
 	}
 }
-
-// Go 1.22 lacks this field.
-var patternField, hasPattern = reflect.TypeFor[http.Request]().FieldByName("Pattern")

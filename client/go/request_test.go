@@ -85,8 +85,7 @@ func TestFiftyParallelCallsContinueAndNestedGuardsCountOnce(t *testing.T) {
 }
 
 func TestContinuingCallPassesWaitingOnes(t *testing.T) {
-	parent, cancel := context.WithCancel(context.Background())
-	defer cancel()
+	parent := t.Context()
 	ctx, agent, pay := beginRequest(parent, t, 5, nil)
 	startCall(parent, pay.WithWait(time.Hour), t.Fail)
 	expectWaiters(t, agent, 1)
@@ -149,9 +148,8 @@ func TestMiddlewareKeepsTheWriterTheUploadAndTheRoute(t *testing.T) {
 	request := httptest.NewRequest("POST", "/upload", strings.NewReader("--b--\r\n"))
 	request.Header.Set("Content-Type", "multipart/form-data; boundary=b")
 	breakerd.Middleware(mux).ServeHTTP(recorder, request)
-	pattern := reflect.ValueOf(request).Elem().FieldByName("Pattern")
-	if request.MultipartForm == nil || pattern.IsValid() && pattern.String() != "/upload" {
-		t.Error(request.MultipartForm, pattern)
+	if request.MultipartForm == nil || request.Pattern != "/upload" {
+		t.Error(request.MultipartForm, request.Pattern)
 	}
 }
 

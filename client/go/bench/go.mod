@@ -1,6 +1,6 @@
 module example.com/breakerd/bench
 
-go 1.22.0
+go 1.27
 
 require (
 	example.com/breakerd v0.1.0

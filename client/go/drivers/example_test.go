@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"example.com/breakerd"
-	"github.com/avast/retry-go/v4"
+	"github.com/avast/retry-go/v5"
 	"go.opentelemetry.io/otel/attribute"
 	sdktrace "go.opentelemetry.io/otel/sdk/trace"
 	"go.opentelemetry.io/otel/sdk/trace/tracetest"
@@ -24,10 +24,10 @@ func Example_retry() {
 	ctx, payments, began := context.Background(), client.Service("payments"), time.Now()
 
 	retries := breakerd.Retries{Service: payments, FirstWait: time.Millisecond}
-	_, err := retry.DoWithData(func() (string, error) { return breakerd.Do(ctx, payments, fetchBalance) },
-		retry.Context(ctx), retry.Attempts(10), retry.LastErrorOnly(true),
+	_, err := retry.NewWithData[string](retry.Context(ctx), retry.Attempts(10), retry.LastErrorOnly(true),
 		retry.RetryIf(func(err error) bool { return retries.Allows(ctx, err) }),
-		retry.DelayType(func(n uint, err error, _ *retry.Config) time.Duration { return retries.Wait(int(n), err) }))
+		retry.DelayType(func(n uint, err error, _ retry.DelayContext) time.Duration { return retries.Wait(int(n), err) }),
+	).Do(func() (string, error) { return breakerd.Do(ctx, payments, fetchBalance) })
 
 	fmt.Println(err, len(client.Outcomes("payments")), time.Since(began) >= 40*time.Millisecond)
 	// Output: EOF 3 true

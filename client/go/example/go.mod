@@ -1,6 +1,6 @@
 module example.com/shop
 
-go 1.22
+go 1.27
 
 require example.com/breakerd v0.1.0
 
