@@ -279,7 +279,9 @@ func TestRepeatPassesNoWaitingCall(t *testing.T) {
 	expectWaiters(t, r.agent, 1)
 	expectText(t, resultOf(r.api, aFails, bAnswers), "a")
 	cancel()
-	<-waited
+	if err := <-waited; !errors.Is(err, context.Canceled) {
+		t.Error(err)
+	}
 }
 
 func TestRepeatIsNotReportedToOlderAgent(t *testing.T) {
