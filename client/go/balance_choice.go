@@ -12,7 +12,7 @@ import (
 // outlierShare is the share of the best weight under which an address loses its connections: over one bad call too many.
 const outlierShare = 0.25
 
-var notSent = ended{Outcome: Outcome{Result: Cancelled}}
+var notSent = ended{Result: Cancelled}
 
 // reportsAddresses is false inside [Choose], whose list names the service's instances.
 func (c *balancedCall) reportsAddresses() bool {

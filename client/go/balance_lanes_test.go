@@ -31,8 +31,7 @@ func (p *pods) overlap(web *http.Client, connections int) map[string]bool {
 	defer calls.Wait()
 	defer close(resume)
 	call := func() bool {
-		calls.Add(1)
-		go func() { defer calls.Done(); p.get(web, "/") }()
+		calls.Go(func() { p.get(web, "/") })
 		used[<-arrivals] = true
 		return len(used) >= connections
 	}

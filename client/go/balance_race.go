@@ -197,8 +197,7 @@ func (r *addressRace) report(winner *dialAttempt) {
 
 // isUnreachable is false if either side has rejected the handshake, as for a certificate.
 func isUnreachable(err error) bool {
-	var failed *net.OpError
-	if errors.As(err, &failed) {
+	if failed, ok := errors.AsType[*net.OpError](err); ok {
 		return slices.Contains([]string{"dial", "read", "write"}, failed.Op)
 	}
 	return errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, handshakeTimeoutError{})

@@ -105,7 +105,7 @@ func (c *balancedCall) beginStream() {
 	if c != nil {
 		c.origin.mutex.Lock()
 		defer c.origin.mutex.Unlock()
-		c.judgeOnce(ended{Outcome: Outcome{Result: Success}})
+		c.judgeOnce(ended{Result: Success})
 	}
 }
 

@@ -91,13 +91,11 @@ func TestBalanceSparesOtherUsersOfWrappedBase(t *testing.T) {
 func concurrently(callers, calls int, call func(n int)) {
 	var group sync.WaitGroup
 	for caller := range callers {
-		group.Add(1)
-		go func() {
-			defer group.Done()
+		group.Go(func() {
 			for n := range calls {
 				call(caller*calls + n)
 			}
-		}()
+		})
 	}
 	group.Wait()
 }

@@ -103,12 +103,8 @@ func TestConcurrentInnerCallsCountEach(t *testing.T) {
 	pay := fake.Service("pay")
 	_, _ = breakerd.Do(context.Background(), pay, func(ctx context.Context) (int, error) {
 		var calls sync.WaitGroup
-		calls.Add(50)
 		for range 50 {
-			go func() {
-				defer calls.Done()
-				_, _ = breakerd.Do(ctx, pay, func(context.Context) (int, error) { return 0, nil })
-			}()
+			calls.Go(func() { _, _ = breakerd.Do(ctx, pay, func(context.Context) (int, error) { return 0, nil }) })
 		}
 		calls.Wait()
 		return 0, nil

@@ -76,10 +76,10 @@ func expectText(t *testing.T, got, want string) {
 
 func TestSharesFollowWeights(t *testing.T) {
 	for weights, want := range map[string][3]int{
-		equalWeights:                                                                     {33, 33, 33},
-		"weight api a 0 0 1\n" + equalWeights:                                            {0, 50, 50},
-		"weight api a 300000 0 0\n" + equalWeights:                                       {10, 45, 45},
-		"weight api a 1 1 0\nweight api b 0 0 1\nweights api 0 0 500000\n":               {25, 0, 75},
+		equalWeights:                                                       {33, 33, 33},
+		"weight api a 0 0 1\n" + equalWeights:                              {0, 50, 50},
+		"weight api a 300000 0 0\n" + equalWeights:                         {10, 45, 45},
+		"weight api a 1 1 0\nweight api b 0 0 1\nweights api 0 0 500000\n": {25, 0, 75},
 		"weight api a 10 1 0\nweight api b 30 1 0\nweight api c 60 1 0\n" + equalWeights: {10, 30, 60},
 	} {
 		_, _, api := weighted(t, weights)
@@ -158,8 +158,7 @@ func TestOrderedChoiceLeavesOnlyFailingInstances(t *testing.T) {
 
 func TestRetryPrefersAnotherInstance(t *testing.T) {
 	_, _, api := weighted(t, "weight api s 1 0 0\n"+equalWeights)
-	caller, cancel := context.WithCancel(context.Background())
-	defer cancel()
+	caller := t.Context()
 	for range 20 {
 		failed := choices(caller, breakerd.Choose, api, "a", "a", 1)
 		expectText(t, failed+anyOf(api, "ab", "", 1)+choices(caller, breakerd.Choose, api, "ab", "", 1), "abb")
@@ -201,8 +200,7 @@ func TestConcurrentChoicesCountOnceWithoutAsking(t *testing.T) {
 	anyOf(api, "ab", "", 1)
 	var callers sync.WaitGroup
 	for range 4 {
-		callers.Add(1)
-		go func() { defer callers.Done(); anyOf(api, "abc", "", 500) }()
+		callers.Go(func() { anyOf(api, "abc", "", 500) })
 	}
 	callers.Wait()
 	client.Flush()

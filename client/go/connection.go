@@ -67,9 +67,8 @@ func (l *link) connect(ctx context.Context) error {
 	ctx, end := context.WithCancelCause(ctx)
 	greeted := make(chan struct{})
 	var tasks sync.WaitGroup
-	tasks.Add(2)
-	go func() { defer tasks.Done(); end(l.read(socket, opening, greeted)) }()
-	go func() { defer tasks.Done(); end(l.write(ctx, socket, greeted)) }()
+	tasks.Go(func() { end(l.read(socket, opening, greeted)) })
+	tasks.Go(func() { end(l.write(ctx, socket, greeted)) })
 	for seen, silent := l.linesReceived.Load(), 0; ctx.Err() == nil; {
 		l.noteDelay(ctx, lateness(ctx, checkInterval))
 		if silent += l.endTurn(); l.linesReceived.Load() != seen {

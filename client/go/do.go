@@ -119,7 +119,7 @@ func (s *Service) classifyCall(ctx context.Context, err error, permit *permitSta
 	outcome := s.classify(ctx, err)
 	result := permit.callersResult(err)
 	if result == Cancelled || !outcome.isChosen && (result == Timeout || result == Abandoned && outcome.Result == Failure) {
-		return ended{Outcome: Outcome{Result: result}}
+		return ended{Result: result}
 	}
 	return outcome
 }
@@ -141,7 +141,7 @@ func (s *Service) classify(ctx context.Context, err error) ended {
 	result := interruption(ctx)
 	isPoolTimeout := result == Timeout && outcome.Kind == poolTimeout
 	if result != "" && !isPoolTimeout && (isCause || outcome.mayBeInterruption()) {
-		return ended{Outcome: Outcome{Result: result}}
+		return ended{Result: result}
 	}
 	return ended{Outcome: outcome, classes: classesOf(outcome, chain), status: ignoredStatus(outcome, err)}
 }

@@ -137,8 +137,7 @@ func TestListenerMayCallTheRejectedService(t *testing.T) {
 		events <- fail(context.Background(), fake.Service("pay"), nil)
 	})
 	for range 2 {
-		calling.Add(1)
-		go func() { defer calling.Done(); _ = fail(context.Background(), fake.Service("pay"), nil) }()
+		calling.Go(func() { _ = fail(context.Background(), fake.Service("pay"), nil) })
 	}
 	calling.Wait()
 	if len(events) != 2 || fake.Rejections("pay") != 4 {
@@ -220,7 +219,7 @@ func TestPolicyFollowsInnerGuards(t *testing.T) {
 		get := func(paths string) string {
 			return testkit.Must(breakerd.DoWithPolicy(context.Background(), fake.Service("pay"), breakerd.Fallback[string]{},
 				func(ctx context.Context) (body string, err error) {
-					for _, path := range strings.Fields(paths) {
+					for path := range strings.FieldsSeq(paths) {
 						response := testkit.Must(web.Do(testkit.Must(http.NewRequestWithContext(ctx, http.MethodGet, server.URL+"/"+path, nil))))
 						body, err = string(testkit.Must(io.ReadAll(response.Body))), response.Body.Close()
 					}

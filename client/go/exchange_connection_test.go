@@ -201,8 +201,7 @@ func TestQueuedCallKeepsItsWorker(t *testing.T) {
 		p.get(web, "/")
 	}
 	p.occupy(web, "/hang")
-	ctx, cancel := context.WithCancel(context.Background())
-	defer cancel()
+	ctx := t.Context()
 	errs := make(chan error, 7)
 	for range cap(errs) {
 		go func() { _, err := p.post(ctx, web, "/"); errs <- err }()

@@ -185,8 +185,7 @@ const (
 )
 
 func (s *Service) fellBack(cause error, kind fallbackKind, answered bool) {
-	var rejected *RejectedError
-	if errors.As(cause, &rejected); rejected == nil || rejected.Code != "drill" {
+	if rejected, _ := errors.AsType[*RejectedError](cause); rejected == nil || rejected.Code != "drill" {
 		s.agent.fellBack(s.name, kind, answered)
 	}
 }

@@ -68,7 +68,7 @@ func (t *instanceTable) report(i *instance, call ended, wasOverdue bool) {
 
 func (t *instanceTable) endRun(i *instance) {
 	if i.successes > 0 {
-		t.addChosen(i, i.successes, false, ended{Outcome: Outcome{Result: Success}, took: i.longest})
+		t.addChosen(i, i.successes, false, ended{Result: Success, took: i.longest})
 		i.successes, i.longest = 0, 0
 	}
 }

@@ -382,7 +382,7 @@ func (l *link) receive(line fields) {
 	if q != nil && !q.isClosed.Swap(true) {
 		q.answer <- line
 	} else if q != nil && line.text(0) == "granted" {
-		q.tally.report(&terms{ticket: line.terms().ticket, isPermit: true}, ended{Outcome: Outcome{Result: Cancelled}})
+		q.tally.report(&terms{ticket: line.terms().ticket, isPermit: true}, ended{Result: Cancelled})
 	}
 	if l.hasWarned.Load() && l.hasWarned.Swap(false) {
 		l.log().Info("the breakerd agent is available again")

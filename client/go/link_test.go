@@ -25,15 +25,13 @@ func TestSuccessesAreCountedWhileDecisionsChange(t *testing.T) {
 	l.receive(strings.Split(closedLine, "\t"))
 	var callers sync.WaitGroup
 	for range 4 {
-		callers.Add(1)
-		go func() {
-			defer callers.Done()
+		callers.Go(func() {
 			for call := range 5_000 {
 				if _, _ = Do(context.Background(), pay, func(context.Context) (int, error) { return 0, nil }); call%7 == 0 {
 					l.receive(strings.Split(closedLine, "\t"))
 				}
 			}
-		}()
+		})
 	}
 	callers.Wait()
 	_, _ = Do(context.Background(), pay, func(context.Context) (int, error) { return 0, io.EOF })
@@ -73,9 +71,9 @@ func TestOlderAgentGetsNoWatch(t *testing.T) {
 func TestOverdueLocalProbeStillCounts(t *testing.T) {
 	c := newCircuit(LocalBreaker{Failures: 1, Wait: time.Second})
 	var early, overdue, next terms
-	success := ended{Outcome: Outcome{Result: Success}}
+	success := ended{Result: Success}
 	_ = c.admit(0, "pay", &early)
-	c.record(0, &early, ended{Outcome: Outcome{Result: Failure}})
+	c.record(0, &early, ended{Result: Failure})
 	if c.admit(time.Second-1, "pay", &next) == nil || c.admit(time.Second, "pay", &overdue) != nil {
 		t.Fatal("the probe must follow the wait")
 	}
@@ -92,7 +90,7 @@ func TestLocalBreakerExcusesFullPoolWhileServiceAnswers(t *testing.T) {
 	c := newCircuit(LocalBreaker{Failures: 1, Wait: time.Second})
 	var call terms
 	_ = c.admit(0, "pay", &call)
-	c.record(10, &call, ended{Outcome: Outcome{Result: Success}})
+	c.record(10, &call, ended{Result: Success})
 	for index, want := range []State{StateClosed, StateOpen} {
 		if c.record(time.Duration(11+10*index), &call, ended{Outcome: outcomeOfCode(poolTimeout), took: 5}); c.state != want {
 			t.Error(index, c.state)
@@ -106,7 +104,7 @@ func TestOnlySuccessiveEarlyBreaksAreStrikes(t *testing.T) {
 		age, silence time.Duration
 		want         int64
 	}{{6 * time.Second, 0, 0}, {3 * time.Second, 3 * time.Second, 0}, {0, 0, 1}, {time.Second, 0, 1}, {0, 0, 2}} {
-		(&streamWatch{streams: &streams, streamProgress: streamProgress{began: now() - row.age}, lastData: now() - row.silence}).end(streamBroken)
+		(&streamWatch{streams: &streams, began: now() - row.age, lastData: now() - row.silence}).end(streamBroken)
 		if got := streams.strikes.count.Load(); got != row.want {
 			t.Error(index, got)
 		}
@@ -118,7 +116,7 @@ func FuzzLinesKeepTheCacheWithinItsRule(f *testing.F) {
 	f.Fuzz(func(t *testing.T, text string) {
 		l, pay := unconnected()
 		store := l.fallbacks(pay)
-		for _, line := range strings.Split(text, "\n") {
+		for line := range strings.SplitSeq(text, "\n") {
 			store.replace(cacheKey{key: line}, &cacheEntry{key: cacheKey{key: line}, bytes: int64(len(line))}, now())
 			l.receive(strings.Split(line, "\t"))
 			if store.bytes > max(store.rule.bytesMax, 0) || int64(len(store.entries)) > max(store.rule.entriesMax, 0) {

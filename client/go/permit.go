@@ -213,7 +213,7 @@ func (p *permitState) withdraw() {
 func (p *permitState) end(call ended) {
 	hasLost := p.hasLost()
 	if p.isLate || hasLost {
-		call = ended{Outcome: Outcome{Result: Cancelled}}
+		call = ended{Result: Cancelled}
 	}
 	p.mutex.Lock()
 	p.noteHang(call)
@@ -238,7 +238,7 @@ func (p *permitState) end(call ended) {
 		case own.pending != nil && !hasLost:
 			call = *own.pending
 		case hasInnerFailure:
-			call = ended{Outcome: Outcome{Result: Cancelled}}
+			call = ended{Result: Cancelled}
 		}
 	}
 	p.slot.end()
@@ -314,9 +314,9 @@ func (p *permitState) callersResult(err error) Result {
 	p.mutex.Lock()
 	known := p.callersErrs
 	p.mutex.Unlock()
-	for i := len(known) - 1; i >= 0; i-- {
-		if slices.ContainsFunc(causes(err), func(cause error) bool { return isSame(cause, known[i].err) }) {
-			return known[i].result
+	for _, k := range slices.Backward(known) {
+		if slices.ContainsFunc(causes(err), func(cause error) bool { return isSame(cause, k.err) }) {
+			return k.result
 		}
 	}
 	return ""
@@ -342,7 +342,7 @@ func (g *grant) settle(call *ended) {
 	if g == nil {
 		return
 	}
-	reported, counted := g.terms, ended{Outcome: Outcome{Result: Cancelled}}
+	reported, counted := g.terms, ended{Result: Cancelled}
 	switch g.state.Swap(grantUsed) {
 	case grantUsed:
 		return
@@ -362,10 +362,10 @@ func (g *grant) settle(call *ended) {
 // excuse returns the call as it counts. A timeout is an abandoned call if a wait has used part of its time.
 func (g *grant) excuse(call ended) ended {
 	if call.countsAs != "" {
-		return ended{Outcome: Outcome{Result: call.countsAs}, took: call.took}
+		return ended{Result: call.countsAs, took: call.took}
 	}
 	if call.Result == Timeout && g.shortDeadline != 0 && now() >= g.shortDeadline {
-		return ended{Outcome: Outcome{Result: Abandoned}, took: call.took}
+		return ended{Result: Abandoned, took: call.took}
 	}
 	return call
 }

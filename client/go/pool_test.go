@@ -256,7 +256,7 @@ func TestPoolSize(t *testing.T) {
 	}{{8, "x", 8, false}, {0, " 32 ", 32, false}, {-1, "32", 32, true}, {0, "", 10_000, false}, {0, "1000001", 10_000, true}} {
 		t.Setenv("BREAKERD_WORKERS", each.variable)
 		var log bytes.Buffer
-		l := &link{options: Options{Workers: each.option}, warnings: warnings{logger: slog.New(slog.NewTextHandler(&log, nil))}}
+		l := &link{options: Options{Workers: each.option}, logger: slog.New(slog.NewTextHandler(&log, nil))}
 		if got, _ := l.poolSize(); got != each.want || log.Len() > 0 != each.isLogged {
 			t.Error(each, "gives", got, log.String())
 		}

@@ -49,7 +49,7 @@ func TestParallelCallsHoldOneWorkerAlsoInAnAmplePool(t *testing.T) {
 	if reason := p.tally("pay").poolRejection().Reason; !strings.Contains(reason, "12 of 16 workers") {
 		t.Error(reason)
 	}
-	plain.report(&ended{Outcome: Outcome{Result: Success}})
+	plain.report(&ended{Result: Success})
 	for _, call := range calls {
 		call.report(Outcome{Result: Success})
 	}
@@ -74,8 +74,7 @@ func TestAllowedRequestDoesNotWaitBehindOthers(t *testing.T) {
 func TestRequestDoesNotWaitBehindBackgroundCalls(t *testing.T) {
 	p := newPatientPool(t, 4)
 	p.hold(context.Background(), "pay/b", 1).report(Outcome{Result: Success})
-	background, leave := context.WithCancel(context.Background())
-	defer leave()
+	background := t.Context()
 	for range 4 {
 		p.wait(background, "pay/a")
 	}
@@ -117,13 +116,11 @@ func TestConcurrentRequestsLeaveNoCounts(t *testing.T) {
 		request := newRequest()
 		for _, name := range append(names, names...) {
 			service := &Service{agent: p.link, name: name}
-			callers.Add(1)
-			go func() {
-				defer callers.Done()
+			callers.Go(func() {
 				for range 200 {
 					_, _ = Do(request, service, func(context.Context) (any, error) { time.Sleep(time.Microsecond); return nil, nil })
 				}
-			}()
+			})
 		}
 	}
 	callers.Wait()

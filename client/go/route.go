@@ -142,7 +142,7 @@ func (a *Attempt) Index() int {
 
 // Done ends the attempt and reports its outcome. Pass the attempt's error, or nil for a success.
 func (a *Attempt) Done(err error) {
-	call := ended{Outcome: Outcome{Result: Success}}
+	call := ended{Result: Success}
 	if err != nil {
 		call = a.choice.service.classify(a.ctx, err)
 	}
@@ -161,5 +161,5 @@ func (a *Attempt) Done(err error) {
 
 // Cancel ends an attempt that was not sent.
 func (a *Attempt) Cancel() {
-	a.choice.end(ended{Outcome: Outcome{Result: Cancelled}})
+	a.choice.end(ended{Result: Cancelled})
 }

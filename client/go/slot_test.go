@@ -59,13 +59,11 @@ func TestNestedWaitersTakeTurnsInOneSlot(t *testing.T) {
 		}
 		var calls sync.WaitGroup
 		for range 3 {
-			calls.Add(1)
-			go func() {
-				defer calls.Done()
+			calls.Go(func() {
 				if _, err := Do(ctx, db, func(ctx context.Context) (any, error) { fanOut(ctx, levels-1); return nil, nil }); err != nil {
 					t.Error(err)
 				}
-			}()
+			})
 		}
 		calls.Wait()
 	}

@@ -32,7 +32,7 @@ func TestIdleLocalBreakerBecomesHalfOpen(t *testing.T) {
 	(&Client{agent: pay.link}).Listen(func(_ context.Context, event Event) { changes <- event.To })
 	pay.link.lose("killed")
 	call, _ := pay.undecidedTerms()
-	pay.report(call, ended{Outcome: Outcome{Result: Failure}})
+	pay.report(call, ended{Result: Failure})
 	for last := StateClosed; last != StateHalfOpen; {
 		select {
 		case last = <-changes:

@@ -56,7 +56,7 @@ func (c *streamCall) postpone(isRecovering, awaitsGuard bool) {
 		return
 	}
 	if g.terms.isPermit && g.state.CompareAndSwap(grantWaiting, grantReturned) {
-		g.ledger.report(g.terms, ended{Outcome: Outcome{Result: Cancelled}})
+		g.ledger.report(g.terms, ended{Result: Cancelled})
 	}
 	g.worker.returnSlot()
 }
@@ -85,7 +85,7 @@ func (c *streamCall) end(call ended) {
 
 // stall reports a timeout. After a success, that is a further report, unless a guard has yet to report the call.
 func (c *streamCall) stall(wait time.Duration) {
-	call := ended{Outcome: Outcome{Result: Timeout}, took: c.answer.took + wait}
+	call := ended{Result: Timeout, took: c.answer.took + wait}
 	if c.isDeferred {
 		c.end(call)
 		return

@@ -301,9 +301,7 @@ func TestStalledStreams(t *testing.T) {
 	// The cases only wait, so more of them run at once than t.Parallel allows.
 	var cases sync.WaitGroup
 	for name, run := range stallCases {
-		cases.Add(1)
-		go func() {
-			defer cases.Done()
+		cases.Go(func() {
 			t.Run(name, func(t *testing.T) {
 				c := newChat(t)
 				for range 6 {
@@ -313,7 +311,7 @@ func TestStalledStreams(t *testing.T) {
 				run(c)
 				c.expectInFlight(0)
 			})
-		}()
+		})
 	}
 	cases.Wait()
 }

@@ -125,7 +125,7 @@ func (w *streamWatch) end(end streamEnd) bool {
 		w.call.stall(w.wait(at))
 	case !w.call.isDeferred:
 	case end == streamBroken && w.countsBreak:
-		w.call.end(ended{Outcome: Outcome{Result: Failure, Kind: "stream_broken"}, took: w.call.answer.took})
+		w.call.end(ended{Result: Failure, Kind: "stream_broken", took: w.call.answer.took})
 	default:
 		w.succeed(at)
 	}

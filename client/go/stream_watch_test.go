@@ -43,7 +43,7 @@ func TestStreamsCountByTheirEndAfterTwoStrikes(t *testing.T) {
 		t.Run(row.steps, func(t *testing.T) {
 			agent, client := testkit.Connect(t, row.policy)
 			web := &http.Client{Transport: &breakerd.Transport{Client: client, Name: func(*http.Request) string { return "chat" }}}
-			for _, step := range strings.Fields("break break " + row.steps) {
+			for step := range strings.FieldsSeq("break break " + row.steps) {
 				body := testkit.Must(breakerd.Do(context.Background(), client.Service("chat"), func(ctx context.Context) (*http.Response, error) {
 					return web.Do(testkit.Must(http.NewRequestWithContext(ctx, http.MethodGet, url+step, nil)))
 				})).Body

@@ -59,8 +59,7 @@ func (a *application) transaction(service *breakerd.Service, failures int) strin
 		a.client.Flush()
 		return breakerd.Do(ctx, service, func(context.Context) (string, error) { return "ok", nil })
 	})
-	var rejected *breakerd.RejectedError
-	if errors.As(err, &rejected) {
+	if rejected, ok := errors.AsType[*breakerd.RejectedError](err); ok {
 		return rejected.Code
 	}
 	return answer
@@ -79,14 +78,12 @@ func (a *application) fanOut(ctx context.Context, url string) (string, error) {
 	var requests sync.WaitGroup
 	var statuses [5]string
 	for index := range statuses {
-		requests.Add(1)
-		go func() {
-			defer requests.Done()
+		requests.Go(func() {
 			var err error
 			if statuses[index], err = a.get(ctx, url); err != nil {
 				cancel(err)
 			}
-		}()
+		})
 	}
 	requests.Wait()
 	return statuses[0], context.Cause(ctx)

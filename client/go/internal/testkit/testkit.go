@@ -65,7 +65,7 @@ func ExpectNoGoroutines(t *testing.T) {
 // goroutines leaves out the one that times a client's questions, which lingers for a tenth of the deadline.
 func goroutines() (ids []string) {
 	buffer := make([]byte, 1<<20)
-	for _, stack := range strings.Split(string(buffer[:runtime.Stack(buffer, true)]), "\n\n") {
+	for stack := range strings.SplitSeq(string(buffer[:runtime.Stack(buffer, true)]), "\n\n") {
 		if id, _, _ := strings.Cut(stack, " ["); !strings.Contains(stack, "(*link).watch(") {
 			ids = append(ids, id)
 		}
