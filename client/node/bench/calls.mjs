@@ -2,7 +2,7 @@
 // The row "signal" is breakerd with the caller's own signal. In "request" and "sized", each call has a request scope,
 // and "sized" states the workers, which makes the pool count by request.
 //
-// Each breaker runs in a process of its own, because AsyncLocalStorage slows all promises of a process before Node 24.
+// Each breaker runs in a process of its own, so that none affects how V8 optimizes another.
 
 import { execFileSync } from "node:child_process";
 import { setImmediate as nextTurn } from "node:timers/promises";

@@ -11,8 +11,8 @@ import { startPods, TLS } from "./balance-support.mjs";
 
 /** Each takes a URL, an agent and options, and resolves to the body. A status of 400 or more is an error. */
 export const CLIENTS = {
-  async axios(url, agent, { body, stream, retries, proxy, ...options } = {}) {
-    const agents = { httpAgent: agent, httpsAgent: agent, proxy };
+  async axios(url, agent, { body, stream, retries, ...options } = {}) {
+    const agents = { httpAgent: agent, httpsAgent: agent };
     const send = () => axios(url, { ...agents, data: body?.(), responseType: stream ? "stream" : "text", ...options });
     // axios has no retries of its own. Its plugins repeat the request from a handler of its error.
     return (await (retries ? send().catch(send).catch(send) : send())).data;

@@ -16,7 +16,6 @@ import { CLIENTS, plainAgent } from "./agent-support.mjs";
 import { startPods } from "./balance-support.mjs";
 import { MODES, until } from "./support.mjs";
 
-const HAS_PROXY_ENV = parseInt(process.versions.node) >= 24;
 const LARGE = "x".repeat(300_000);
 const trace = new AsyncLocalStorage();
 
@@ -52,7 +51,7 @@ const CASES = {
     "success",
   ],
   "an event stream": [firstEvent, "data: 1\n\n", "success"],
-  "a truncated body": [(send) => send("/truncated"), /aborted/, "failure"],
+  "a truncated body": [(send) => send("/truncated"), /aborted|Content-Length mismatch/, "failure"],
   "a timeout": [(send) => send("/hang", { timeout: 250 }), /timeout/i, "timeout"],
   "a cancellation": [cancel, /cancel|abort/i, "abandoned"],
 };
@@ -72,7 +71,7 @@ async function cancel(send, seen) {
 }
 
 /** Makes a call on a new agent, and returns what both sides have seen. */
-async function observe(site, client, agent, call, options) {
+async function observe(site, client, agent, call) {
   const seen = [];
   site.handle = async (request, response) => {
     const { method, url, rawHeaders, socket } = request;
@@ -80,7 +79,7 @@ async function observe(site, client, agent, call, options) {
     seen.push({ method, url, rawHeaders, bytes, tls: [socket.servername, socket.authorized] });
     ROUTES[new URL(url, site.url).pathname](response, seen.filter((each) => each.url === url).length);
   };
-  const send = async (path, more) => client(site.url + path, agent, { ...options, ...more });
+  const send = async (path, more) => client(site.url + path, agent, more);
   const caller = await call(send, seen).catch((error) => `${error.name} ${error.code} ${error.message}`);
   return { caller, seen };
 }
@@ -126,15 +125,12 @@ for (const [name, client] of Object.entries(CLIENTS))
         assert.deepEqual(site.agent.warnings, []);
       });
 
-    // Without `proxyEnv`, only axios has a proxy, and it replaces the agent for HTTPS.
-    const skip = !HAS_PROXY_ENV && (name !== "axios" || protocol !== "http") && "this Node has no option proxyEnv";
-    test(`${name}, ${protocol}: a request through a proxy is only guarded`, { skip }, async (context) => {
+    test(`${name}, ${protocol}: a request through a proxy is only guarded`, async (context) => {
       const [site, guard] = await start(context);
       const { port, targets } = await startProxy(context, site);
-      const pool = HAS_PROXY_ENV ? { proxyEnv: { [`${protocol}_proxy`]: `http://127.0.0.1:${port}` } } : {};
-      const options = HAS_PROXY_ENV ? {} : { proxy: { protocol: "http", host: "127.0.0.1", port } };
+      const pool = { proxyEnv: { [`${protocol}_proxy`]: `http://127.0.0.1:${port}` } };
       const run = async (agent) => ({
-        ...(await observe(site, client, agent, (send) => send("/flaky", { retries: 2 }), options)),
+        ...(await observe(site, client, agent, (send) => send("/flaky", { retries: 2 }))),
         targets: targets.splice(0),
       });
       const twin = await run(plainAgent(context, site.url, pool));

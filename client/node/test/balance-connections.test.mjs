@@ -15,7 +15,6 @@ import { startPods } from "./balance-support.mjs";
 import { until } from "./support.mjs";
 
 const { scenarios } = JSON.parse(readFileSync(new URL("../../../tests/data/retirement.json", import.meta.url)));
-const skip = parseInt(process.versions.undici) < 8 && "the default dispatcher of this Node has no HTTP/2";
 const turn = () => new Promise(setImmediate);
 
 for (const { name, steps } of scenarios)
@@ -47,7 +46,7 @@ async function isRetiredBy(site, handle, act) {
   return site.sockets.length > before;
 }
 
-test("a reset stream and a body that breaks off retire their connection", { skip }, async (context) => {
+test("a reset stream and a body that breaks off retire their connection", async (context) => {
   const site = await startPods(context, "h2", 1);
   const reset = ({ stream }) => stream.destroy(new Error("panic"));
   assert.ok(await isRetiredBy(site, reset, site.get));
@@ -59,14 +58,14 @@ test("a reset stream and a body that breaks off retire their connection", { skip
   }
 });
 
-test("a stream that times out retires its connection", { skip }, async (context) => {
+test("a stream that times out retires its connection", async (context) => {
   const [site, deadline] = [await startPods(context, "h2", 1), new AbortController()];
   const begin = (_, response) => response.writeHead(200, { "content-type": "text/event-stream" }).write("a");
   const expire = (response) => (deadline.abort(new DOMException("late", "TimeoutError")), response.text());
   assert.ok(await isRetiredBy(site, begin, () => site.fetch(site.url, { signal: deadline.signal }).then(expire)));
 });
 
-test("only the cancellation of a hanging call retires its connection", { skip }, async (context) => {
+test("only the cancellation of a hanging call retires its connection", async (context) => {
   const site = await startPods(context, "h2", 1);
   let now = Math.ceil(performance.now());
   context.mock.method(performance, "now", () => now);

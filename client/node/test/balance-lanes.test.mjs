@@ -6,7 +6,6 @@ import { test } from "node:test";
 import { startPods } from "./balance-support.mjs";
 import { until } from "./support.mjs";
 
-const skip = parseInt(process.versions.undici) < 8 && "the default dispatcher of this Node has no HTTP/2";
 const portOf = ({ socket }) => `${socket.localAddress} ${socket.remotePort}`;
 
 /** Makes calls that wait for their headers until they use this many connections, and then ten more. */
@@ -22,7 +21,7 @@ async function overlap(site, connections) {
   return new Set(await Promise.all(calls));
 }
 
-test("one address gets a few connections, and then one", { skip }, async (context) => {
+test("one address gets a few connections, and then one", async (context) => {
   const site = await startPods(context, "h2", 1);
   await overlap(site, 6);
   const used = new Set();
@@ -31,20 +30,20 @@ test("one address gets a few connections, and then one", { skip }, async (contex
   assert.deepEqual([site.sockets.length, used.size], [6, 1]);
 });
 
-test("each usable address gets one connection", { skip }, async (context) => {
+test("each usable address gets one connection", async (context) => {
   const site = await startPods(context, "h2", 3);
   await site.weigh([1, 1, 1e-6]);
   assert.deepEqual([...(await overlap(site, 2))].sort(), ["0", "1"]);
   assert.equal(site.sockets.length, 2);
 });
 
-test("many first calls open a few connections", { skip }, async (context) => {
+test("many first calls open a few connections", async (context) => {
   const site = await startPods(context, "h2", 1);
   await Promise.all(Array.from({ length: 60 }, () => site.get()));
   assert.equal(site.sockets.length, 6);
 });
 
-test("first calls wait for a slow handshake only once", { skip }, async (context) => {
+test("first calls wait for a slow handshake only once", async (context) => {
   const site = await startPods(context, "https", 1);
   site.pods[0].isFrozen = true;
   const [caller, began] = [new AbortController(), Date.now()];
@@ -55,7 +54,7 @@ test("first calls wait for a slow handshake only once", { skip }, async (context
   await calls;
 });
 
-test("streams add no connections", { skip }, async (context) => {
+test("streams add no connections", async (context) => {
   const site = await startPods(context, "h2", 1);
   site.handle = (_, response) => response.writeHead(200).write("a");
   const responses = [];
@@ -65,7 +64,7 @@ test("streams add no connections", { skip }, async (context) => {
 });
 
 for (const fault of ["refused", "silent"])
-  test(`a ${fault} further connection affects no call`, { skip }, async (context) => {
+  test(`a ${fault} further connection affects no call`, async (context) => {
     const site = await startPods(context, "h2", 1);
     await site.get();
     if (fault === "silent") site.pods[0].isFrozen = true;

@@ -28,7 +28,7 @@ const withAgent = (protocol, pool) => (context, pods, options) =>
   startSite(context, { protocol, pods, pool, revision: 7, ...options });
 const ADAPTERS = {
   fetch: withFetch("http"),
-  ...(parseInt(process.versions.undici) >= 8 && { "fetch with HTTP/2": withFetch("h2") }),
+  "fetch with HTTP/2": withFetch("h2"),
   "http.Agent": withAgent("http"),
   "https.Agent": withAgent("https"),
 };

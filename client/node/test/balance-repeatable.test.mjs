@@ -8,8 +8,6 @@ import { test } from "node:test";
 import { startPods, TLS, undici } from "./balance-support.mjs";
 import { until } from "./support.mjs";
 
-/** The default dispatcher has HTTP/2 from undici 8 on. */
-const HAS_H2 = parseInt(process.versions.undici) >= 8;
 const hang = () => {};
 const answer =
   (status, body = String(status), headers = {}) =>
@@ -44,9 +42,8 @@ async function start(context, protocol, pods, options) {
 }
 
 for (const protocol of ["http", "https", "h2"]) {
-  const skip = protocol === "h2" && !HAS_H2 && "the default dispatcher of this Node has no HTTP/2";
   const check = (name, pods, body, options) =>
-    test(`${protocol}: ${name}`, { skip }, async (context) => body(await start(context, protocol, pods, options)));
+    test(`${protocol}: ${name}`, async (context) => body(await start(context, protocol, pods, options)));
 
   for (const [pods, place, key] of [
     [1, "connection", "port"],

@@ -16,6 +16,8 @@ import { startAgent } from "./support.mjs";
 // Node's own dispatcher must exist first, or the package installs its own.
 void Response;
 export const undici = await import("undici");
+/** It has the earlier interface for dispatchers, and programs still bring it. */
+export const undici6 = await import("undici6");
 
 const REQUEST = "req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -keyout - -subj /CN=pay.test -addext";
 /** A key with its self-signed certificate. */
@@ -39,6 +41,8 @@ export async function startPods(context, protocol, count, agentOptions) {
     response.writeHead(Number(request.url.slice(1)) || site.pods[index].status).end(String(index));
   for (let index = 0; index < count; index++) {
     const server = SERVERS[protocol]((request, response) => site.handle(request, response, index));
+    // undici measures idleness by the clock that tests advance, so only the library must find a connection too old.
+    server.keepAliveTimeout = 600_000;
     const pod = { server, status: 200, isFrozen: false };
     pod.listener = net.createServer({ noDelay: true }, (socket) => {
       site.sockets.push(socket.on("error", () => {}));

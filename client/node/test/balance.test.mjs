@@ -12,12 +12,9 @@ import { tmpdir } from "node:os";
 import { test } from "node:test";
 import { promisify } from "node:util";
 
-import { PEM, setGlobal, startPods, stopClock, TLS, undici } from "./balance-support.mjs";
+import { PEM, setGlobal, startPods, stopClock, TLS, undici, undici6 } from "./balance-support.mjs";
 import { until } from "./support.mjs";
 
-const MAJOR = parseInt(process.versions.undici);
-/** From undici 8 on, the built-in fetch does not accept the dispatchers of the package's version. */
-const packageFetch = MAJOR >= 8 ? undici.fetch : fetch;
 const turn = () => new Promise(setImmediate);
 const together = (length, call) => Promise.all(Array.from({ length }, (_, index) => call(index)));
 
@@ -29,11 +26,8 @@ async function repeat(times, call) {
 }
 
 for (const protocol of ["http", "https", "h2"]) {
-  const skip = protocol === "h2" && MAJOR < 8 && "the default dispatcher of this Node has no HTTP/2";
   const check = (name, pods, body, options) =>
-    test(`${protocol}: ${name}`, { skip }, async (context) =>
-      body(await startPods(context, protocol, pods, options), context),
-    );
+    test(`${protocol}: ${name}`, async (context) => body(await startPods(context, protocol, pods, options), context));
 
   check("a 5xx retires its connection, within a budget that adapters share", 1, async (site, context) => {
     const advance = stopClock(context);
@@ -182,7 +176,7 @@ for (const protocol of ["http", "https", "h2"]) {
       const { url, redirected, headers } = await send(site.url, { headers: { cookie: "a=1" }, dispatcher });
       return [url, redirected, headers.get("set-cookie"), seen.splice(0)];
     };
-    const plain = await visit(site.guard({ fetch: packageFetch }), new undici.Agent({ connect: TLS, allowH2: true }));
+    const plain = await visit(site.guard(), new undici.Agent({ connect: TLS, allowH2: true }));
     assert.deepEqual(await visit(site.fetch), plain);
     assert.match((await site.chosen()).join(), /^127.0.0.\d success$/);
   });
@@ -259,9 +253,9 @@ for (const [kind, create] of Object.entries(DISPATCHERS))
     test(`a dispatcher only has its connections retired: ${kind}, ${place}`, async (context) => {
       const [site, seen] = [await startPods(context, "http", 2), []];
       const dispatcher = create((name) => seen.push(name));
-      const wrapper = (url, init) => packageFetch(url, { dispatcher, ...init });
+      const wrapper = (url, init) => fetch(url, { dispatcher, ...init });
       if (place === "global before") setGlobal(context, dispatcher);
-      const send = site.guard({ balance: true, fetch: { wrapper, request: undici.fetch }[place] ?? packageFetch });
+      const send = site.guard({ balance: true, fetch: { wrapper, request: undici.fetch }[place] ?? fetch });
       if (place === "global after") setGlobal(context, dispatcher);
       const input = place === "request" ? new undici.Request(`${site.url}/500`, { dispatcher }) : `${site.url}/500`;
       assert.equal(
@@ -273,20 +267,29 @@ for (const [kind, create] of Object.entries(DISPATCHERS))
       assert.match(site.agent.warnings.join("\n"), /^.*only retires.*$/);
     });
 
-for (const [protocol, options] of [
-  ["https", {}],
-  ["http", { pipelining: 3 }],
-  ["h2", { allowH2: true }],
-])
-  test(`${protocol}: retiring fails no call in a dispatcher's queue`, async (context) => {
-    const site = await startPods(context, protocol, 1);
-    const dispatcher = new undici.Agent({ connections: 2, connect: TLS, ...options });
-    site.fetch = site.guard({ balance: true, fetch: packageFetch });
-    const bodies = await together(10, (index) => repeat(8, () => site.get(index % 3 ? 200 : 500, { dispatcher })));
-    assert.equal(bodies.join(""), "0".repeat(80));
-    if (protocol === "https") assert.ok(site.sockets.length > 10, `${site.sockets.length} connections`);
-    assert.equal(site.agent.warnings.length, 1, site.agent.warnings.join());
-  });
+test("the fetch of undici 6 is balanced", async (context) => {
+  const site = await startPods(context, "http", 2);
+  site.fetch = site.guard({ balance: true, fetch: undici6.fetch });
+  await site.weigh([0, 1]);
+  assert.equal(await site.get(), "1");
+  assert.deepEqual([await site.chosen(), site.agent.warnings], [["127.0.0.2 success"], []]);
+});
+
+for (const [name, { Agent, fetch }] of Object.entries({ undici, undici6 }))
+  for (const [protocol, options] of [
+    ["https", {}],
+    ["http", { pipelining: 3 }],
+    ["h2", { allowH2: true }],
+  ])
+    test(`${name}, ${protocol}: retiring fails no call in a dispatcher's queue`, async (context) => {
+      const site = await startPods(context, protocol, 1);
+      const dispatcher = new Agent({ connections: 2, connect: TLS, ...options });
+      site.fetch = site.guard({ balance: true, fetch });
+      const bodies = await together(10, (index) => repeat(8, () => site.get(index % 3 ? 200 : 500, { dispatcher })));
+      assert.equal(bodies.join(""), "0".repeat(80));
+      if (protocol === "https") assert.ok(site.sockets.length > 10, `${site.sockets.length} connections`);
+      assert.equal(site.agent.warnings.length, 1, site.agent.warnings.join());
+    });
 
 for (const protocol of ["http", "https"])
   test(`${protocol}: a request through a proxy is only guarded`, async (context) => {
@@ -300,7 +303,7 @@ for (const protocol of ["http", "https"])
     context.after(() => void proxy.close());
     const uri = `http://127.0.0.1:${proxy.address().port}`;
     setGlobal(context, new undici.ProxyAgent({ uri, requestTls: TLS, proxyTunnel: true }));
-    site.fetch = site.guard({ balance: true, fetch: packageFetch });
+    site.fetch = site.guard({ balance: true });
     for (const status of [500, 200]) await repeat(2, () => site.get(status));
     assert.deepEqual([tunnels, await site.chosen()], [[`pay.test:${site.port}`], []]);
     assert.match(site.agent.warnings.join("\n"), /^.*proxy.*$/);
@@ -308,7 +311,7 @@ for (const protocol of ["http", "https"])
 
 test("a mock dispatcher keeps its requests", async (context) => {
   const [site, mock] = [await startPods(context, "http", 1), new undici.MockAgent()];
-  site.fetch = site.guard({ balance: true, fetch: packageFetch });
+  site.fetch = site.guard({ balance: true });
   await site.get();
   mock.get(site.url).intercept({ path: "/" }).reply(200, "mocked");
   setGlobal(context, mock);

@@ -12,7 +12,6 @@ import got from "got";
 import { Client, guardAgent, guardFetch, rejectionOf } from "../dist/index.js";
 
 const PIECE = 65_536;
-const HAS_HTTP2 = parseInt(process.versions.undici) >= 8;
 const unread = [];
 const callers = new Map();
 
@@ -35,14 +34,13 @@ async function lengthOf(body, read, pause) {
 /** Node's own undici has no export, but its first request leaves an instance of its `Agent` in this global. */
 async function limitedDispatcher(connections) {
   await fetch("data:,");
-  const own =
-    globalThis[Symbol.for("undici.globalDispatcher.2")] ?? globalThis[Symbol.for("undici.globalDispatcher.1")];
+  const own = globalThis[Symbol.for("undici.globalDispatcher.2")];
   return new own.constructor({ connections });
 }
 
 const kinds = {
-  async fetch({ http2, pool, retries, guard }, client, options) {
-    if (retries || (http2 === "1" && !HAS_HTTP2)) return undefined;
+  async fetch({ pool, retries, guard }, client, options) {
+    if (retries) return undefined;
     const dispatcher = pool && (await limitedDispatcher(Number(pool)));
     const create = () => (client ? guardFetch(client, { fetch, ...options }) : fetch);
     const shared = create();

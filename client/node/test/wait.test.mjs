@@ -137,12 +137,12 @@ test("waiters share one listener on a signal, and closing rejects and reports th
   assert.deepEqual([state.rejected.waiting, getEventListeners(signal, "abort")], [50, []]);
 });
 
-test("a caller's signal keeps its limit of listeners, and ours has a readable one", async (context) => {
+test("a caller's signal keeps its limit of listeners, and ours has none", async (context) => {
   for (const timeoutMs of [0, 60_000]) {
     const { pay } = await startAgent(context, { timeoutMs });
     const { signal } = new AbortController();
     const before = getMaxListeners(signal);
-    assert.ok((await pay.guard((call) => getMaxListeners(call.signal), { signal })) >= before);
+    assert.equal(await pay.guard((call) => getMaxListeners(call.signal), { signal }), 0);
     assert.equal(getMaxListeners(signal), before);
   }
 });

@@ -1,6 +1,5 @@
 // The workload of the conformance suite. tests/tests/external/conformance/workload.rs describes its steps.
 
-import { setMaxListeners } from "node:events";
 import { setTimeout as sleep } from "node:timers/promises";
 
 import { RejectedError } from "breakerd";
@@ -25,7 +24,6 @@ export class Workload {
 
   constructor(client, callers, isCancellable, steps) {
     this.#client = client;
-    setMaxListeners(0, this.#controller.signal);
     if (isCancellable) this.#signal = this.#controller.signal;
     for (let started = 0; started < callers; started++) {
       this.#run(steps, "hold")

@@ -10,7 +10,6 @@ import { OriginPool } from "./pool";
 import { type ClientFactory, interceptDefault, type Interceptor } from "./undici";
 
 const DEFAULT_TLS: SecureContextOptions = {};
-const OFFERS_HTTP2 = parseInt(process.versions.undici ?? "") >= 8;
 /** These options of a connection would compete with the choice of its address. */
 const DIALING_OPTIONS = ["lookup", "family", "path", "socketPath"];
 
@@ -48,15 +47,14 @@ function routeToPools(factory: ClientFactory): Interceptor {
     const call = BalancedCall.here();
     if (!call?.claim(String(options.origin))) return false;
     const [origin, { allowH2 }, { tls }] = [String(options.origin), options, call.adapter];
-    let pools = poolsByTls.get(tls);
-    if (!pools) poolsByTls.set(tls, (pools = new Map<string, OriginPool>()));
+    const pools = poolsByTls.getOrInsertComputed(tls, () => new Map());
     const key = allowH2 === false ? `${origin} HTTP/1.1` : origin;
     let pool = pools.get(key);
     if (!pool) {
       pool = new OriginPool(
         (changes) => factory(origin, { allowH2, connect: tls, ...changes }),
         pools.delete.bind(pools, key),
-        origin.startsWith("https:") && (allowH2 ?? OFFERS_HTTP2),
+        origin.startsWith("https:") && allowH2 !== false,
       );
       pools.set(key, pool);
     }

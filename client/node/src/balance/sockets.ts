@@ -211,7 +211,7 @@ function orderedLookup(
   order: (found: LookupAddress[]) => Promise<LookupAddress[]>,
 ): LookupFunction {
   return (name, options, callback) => {
-    const lookup: LookupFunction = own ?? dns.lookup;
+    const lookup = own ?? dns.lookup;
     lookup(name, own ? options : { ...options, all: true }, (error, found, family) => {
       if (error || !Array.isArray(found) || found.length === 0) callback(error, found, family);
       else

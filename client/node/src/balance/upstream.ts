@@ -96,14 +96,14 @@ const upstreams = new WeakMap<Agent, Map<string, Upstream>>();
 
 /** Returns the upstream of a new connection, and forgets idle ones. */
 export function upstreamOf(agent: Agent, origin: string, now: number): Upstream {
-  const known = upstreams.get(agent) ?? new Map<string, Upstream>();
+  const known = upstreams.getOrInsertComputed(agent, () => new Map());
   const upstream = known.get(origin) ?? new Upstream();
   known.delete(origin);
   for (const [name, { openedAt }] of known) {
     if (known.size < UPSTREAMS_MAX && now - openedAt <= IDLE_MS) break;
     known.delete(name);
   }
-  upstreams.set(agent, known.set(origin, upstream));
+  known.set(origin, upstream);
   upstream.openedAt = now;
   return upstream;
 }

@@ -4,9 +4,6 @@ import { Readable } from "node:stream";
 
 import { property } from "./shape";
 
-/** Node 20.3 has neither. */
-const DISPOSERS = [Symbol.asyncDispose, Symbol.dispose].filter(Boolean);
-
 /** Releases the connection of a response. */
 export function discardBody(response: unknown): void {
   for (const body of [response, property(response, "body"), property(response, "data")]) {
@@ -20,7 +17,7 @@ export async function discard(result: unknown): Promise<void> {
   try {
     discardBody(result);
     discardBody(property(result, "response"));
-    const dispose = DISPOSERS.map((key) => property(result, key)).find(Boolean);
+    const dispose = property(result, Symbol.asyncDispose) ?? property(result, Symbol.dispose);
     if (typeof dispose === "function") await dispose.call(result);
   } catch {
     // The call has ended, so no caller could handle the error.

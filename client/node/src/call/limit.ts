@@ -1,7 +1,5 @@
 // Ends a call at the policy's timeout, or when its caller's signal is aborted.
 
-import { setMaxListeners } from "node:events";
-
 import { offAbort, onAbort, untilAborted } from "../base/abort";
 import { follow } from "../base/follow";
 import { clearTimeout, setTimeout } from "../base/timers";
@@ -44,8 +42,6 @@ export class Limit {
     const own = (this.own = permit.timeoutMs ? new AbortController() : undefined);
     this.signal = permit.signal = own?.signal ?? caller;
     if (own && caller) follow(caller, own);
-    // The call may pass our signal to any number of requests. With a limit of 0, Node 20's `getMaxListeners` throws.
-    if (own) setMaxListeners(Number.MAX_SAFE_INTEGER, own.signal);
     if (this.signal) onAbort(this.signal, this.onAbort);
     this.startTimer();
   }

@@ -18,15 +18,13 @@ const READ_AHEAD_BYTES = 65_536;
 export const IDLE_READER_MS = 1000;
 /** A body that still flows this long after its reader last asked for it waits for that reader. */
 export const UNREAD_MS = 250;
-/** Before version 7.21, undici reads an aborted response with an `AbortError` instead of the signal's reason. */
-const HIDES_ABORT_REASON = /^([0-6]|7\.(1?\d|20))\./.test(process.versions.undici ?? "");
-const BODY_METHODS = ["arrayBuffer", "blob", "bytes", "formData", "json", "text"];
 
-export type Controller = ReadableStreamDefaultController<Uint8Array> | ReadableByteStreamController;
+export type Chunk = Uint8Array<ArrayBuffer>;
+export type Controller = ReadableStreamDefaultController<Chunk> | ReadableByteStreamController;
 
 /** Releases the connection of a response that was dropped unread, as fetch does. */
 const dropped = new FinalizationRegistry<ReadableStream>((body) => {
-  if (!body.locked && !Readable.isDisturbed(body as unknown as Readable)) body.cancel().catch(() => undefined);
+  if (!body.locked && !Readable.isDisturbed(body)) body.cancel().catch(() => undefined);
 });
 
 /** Ends the call of a body that was dropped with its reader. A download therefore refers to its body only weakly. */
@@ -40,32 +38,20 @@ export function observeDownload(response: Response, permit: Permit, limit: Limit
   if (!source) return undefined;
   permit.responded();
   const type = isByteStream(source) ? "bytes" : undefined;
-  return withBody(response, new Download(source, permit, limit).open(type), limit);
+  return withBody(response, new Download(source, permit, limit).open(type));
 }
 
-export function observableBody(response: Response): ReadableStream<Uint8Array> | undefined {
+export function observableBody(response: Response): ReadableStream<Chunk> | undefined {
   const body = property(response, "body");
   const isObservable = body instanceof ReadableStream && !body.locked && response.constructor.name === "Response";
-  return isObservable ? (body as ReadableStream<Uint8Array>) : undefined;
+  return isObservable ? (body as ReadableStream<Chunk>) : undefined;
 }
 
-export function withBody(response: Response, body: ReadableStream<Uint8Array>, limit: Limit): Response {
+export function withBody(response: Response, body: ReadableStream<Chunk>): Response {
   const { status, headers } = response;
   const copy = new (response.constructor as typeof Response)(body, { status, headers });
   dropped.register(copy, body);
-  if (HIDES_ABORT_REASON && response instanceof Response && limit.caller) hideAbortReason(copy, limit.caller);
   return restore(copy, response);
-}
-
-function hideAbortReason(response: Response, signal: AbortSignal): void {
-  for (const name of BODY_METHODS.filter((method) => method in response)) {
-    const read = Reflect.get(response, name) as () => Promise<unknown>;
-    const value = (): Promise<unknown> =>
-      signal.aborted && !response.bodyUsed && !response.body?.locked
-        ? Promise.reject(new DOMException("The operation was aborted.", "AbortError"))
-        : read.call(response);
-    Object.defineProperty(response, name, { value, configurable: true, writable: true });
-  }
 }
 
 /** Sets the properties that the constructor of a response cannot set, or restricts. */
@@ -80,10 +66,10 @@ function restore(copy: Response, original: Response): Response {
 
 class Download {
   private body: WeakRef<ReadableStream> | undefined;
-  private readonly reader: ReadableStreamDefaultReader<Uint8Array>;
+  private readonly reader: ReadableStreamDefaultReader<Chunk>;
   private readonly flow: Flow;
   /** The reads that the application has not taken. Only the last one can be pending. */
-  private readonly reads: Promise<ReadableStreamReadResult<Uint8Array>>[] = [];
+  private readonly reads: Promise<ReadableStreamReadResult<Chunk>>[] = [];
   private bufferedBytes = 0;
   private mayRead = true;
   /** Whether the application waits for a chunk. */
@@ -93,7 +79,7 @@ class Download {
   private idleTimer: NodeJS.Timeout | undefined;
 
   constructor(
-    source: ReadableStream<Uint8Array>,
+    source: ReadableStream<Chunk>,
     private readonly permit: Permit,
     private readonly limit: Limit,
   ) {
@@ -101,9 +87,9 @@ class Download {
     this.flow = new Flow(permit);
   }
 
-  open(type: "bytes" | undefined): ReadableStream<Uint8Array> {
+  open(type: "bytes" | undefined): ReadableStream<Chunk> {
     const relay = { type, start: this.start.bind(this), pull: this.pull.bind(this), cancel: this.cancel.bind(this) };
-    const body = new ReadableStream(relay as UnderlyingSource<Uint8Array>, { highWaterMark: 0 });
+    const body = new ReadableStream(relay as UnderlyingSource<Chunk>, { highWaterMark: 0 });
     this.body = new WeakRef(body);
     this.limit.stopTimer();
     this.limit.interrupted = this.interrupted.bind(this);
@@ -166,7 +152,7 @@ class Download {
     read.then(this.receive.bind(this)).catch(() => undefined);
   }
 
-  private receive({ done, value }: ReadableStreamReadResult<Uint8Array>): void {
+  private receive({ done, value }: ReadableStreamReadResult<Chunk>): void {
     if (done) {
       this.end(SUCCESS);
       return;

@@ -24,7 +24,7 @@ class BusyOrigin {
   }
 
   enqueue(path: string, hops: Hops): void {
-    this.queues.set(path, (this.queues.get(path) ?? new Set<Hops>()).add(hops));
+    this.queues.getOrInsertComputed(path, () => new Set()).add(hops);
   }
 
   dequeue(path: string, hops: Hops): void {

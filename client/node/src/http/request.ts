@@ -17,7 +17,7 @@ export function requestIn(input: Input): Request | undefined {
 /** Returns the URL of a request, unless it is invalid or names no server. */
 export function urlOf(input: Input): URL | undefined {
   try {
-    const url = new URL(requestIn(input)?.url ?? input);
+    const url = new URL(requestIn(input)?.url ?? (input as string | URL));
     return url.protocol === "data:" || url.protocol === "blob:" ? undefined : url;
   } catch {
     return undefined;
@@ -43,7 +43,7 @@ export function withOptions(input: Input, init: RequestInit | undefined, changes
 
 let isReferrerKept: boolean | undefined;
 
-/** Whether fetch keeps the referrer of a `Request` without options. Node 20 does, and Node 24 does not. */
+/** Whether fetch keeps the referrer of a `Request` without options. That depends on the version of undici. */
 function keepsReferrer(): boolean {
   return (isReferrerKept ??= new Request(new Request("data:,", { referrer: "" })).referrer === "");
 }

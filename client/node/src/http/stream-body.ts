@@ -7,7 +7,7 @@ import type { Permit } from "../call/permit";
 import type { Ending, StreamWatch } from "../call/stream-watch";
 import { outcomeOfAbort, outcomeOfError } from "../outcome/errors";
 import { type Outcome, SUCCESS, TIMEOUT } from "../outcome/outcome";
-import { closeBody, type Controller, isByteStream, observableBody, withBody } from "./download";
+import { type Chunk, closeBody, type Controller, isByteStream, observableBody, withBody } from "./download";
 
 /** Ends a stream that was dropped with its reader. */
 const unreachable = new FinalizationRegistry<StreamWatch>((watch) => watch.end("closed"));
@@ -22,10 +22,10 @@ export function observeStream(response: Response, permit: Permit, limit: Limit):
     return response;
   }
   const watch = permit.watchStream("read");
-  return watch ? withBody(response, relay(source, watch, limit), limit) : response;
+  return watch ? withBody(response, relay(source, watch, limit)) : response;
 }
 
-function relay(source: ReadableStream<Uint8Array>, watch: StreamWatch, limit: Limit): ReadableStream<Uint8Array> {
+function relay(source: ReadableStream<Chunk>, watch: StreamWatch, limit: Limit): ReadableStream<Chunk> {
   const type = isByteStream(source) ? "bytes" : undefined;
   const reader = source.getReader();
   const end = (ending: Ending): void => {
@@ -58,7 +58,7 @@ function relay(source: ReadableStream<Uint8Array>, watch: StreamWatch, limit: Li
     end("closed");
     return reader.cancel(reason);
   };
-  return new ReadableStream({ type, start, pull, cancel } as UnderlyingSource<Uint8Array>, { highWaterMark: 0 });
+  return new ReadableStream({ type, start, pull, cancel } as UnderlyingSource<Chunk>, { highWaterMark: 0 });
 }
 
 /** The timeout and the destruction of a dispatcher are the caller's acts. */

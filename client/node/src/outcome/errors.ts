@@ -1,7 +1,5 @@
 // Classifies errors, as agent/docs/libraries.md specifies.
 
-import { isNativeError } from "node:util/types";
-
 import { isObject, namesOf, property, text } from "../base/shape";
 import { outcomeOfClientError } from "./client-errors";
 import { outcomeOfCode, outcomeOfType } from "./codes";
@@ -62,7 +60,7 @@ export function rejectionOf(error: unknown): RejectedError | undefined {
 function errorsIn(error: object): object[] {
   try {
     const own = Object.values(Object.getOwnPropertyDescriptors(error)).flatMap(({ value }): unknown => value);
-    return [causeOf(error), ...own.filter((value) => value instanceof Error || isNativeError(value))].filter(isObject);
+    return [causeOf(error), ...own.filter((value) => value instanceof Error || Error.isError(value))].filter(isObject);
   } catch {
     // A proxy can refuse inspection.
     return [];

@@ -2,8 +2,6 @@
 //
 // Connections and async contexts refer to it for long, so it must not hold a response.
 
-import { setMaxListeners } from "node:events";
-
 import { follow } from "../base/follow";
 import { isBelow, type Permit } from "../call/permit";
 import { asksForPause, attributeToCaller } from "../outcome/errors";
@@ -29,7 +27,6 @@ export class Contender {
     caller: AbortSignal | undefined,
   ) {
     permit.contender = this;
-    setMaxListeners(Number.MAX_SAFE_INTEGER, this.signal);
     if (caller) follow(caller, this.controller);
   }
 
