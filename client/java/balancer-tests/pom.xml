@@ -139,6 +139,7 @@
       <properties>
         <boot.version>3.3.13</boot.version>
         <cloud.version>2023.0.5</cloud.version>
+        <maven.compiler.release>${boot33.release}</maven.compiler.release>
         <!-- The recipe needs Boot 3.5. -->
         <recipe.phase>none</recipe.phase>
       </properties>

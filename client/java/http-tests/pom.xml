@@ -69,7 +69,7 @@
     <dependency>
       <groupId>org.junit.jupiter</groupId>
       <artifactId>junit-jupiter</artifactId>
-      <version>5.12.2</version>
+      <version>6.1.3</version>
     </dependency>
   </dependencies>
   <build>
@@ -81,7 +81,7 @@
       <properties>
         <httpclient.version>5.6.5</httpclient.version>
         <okhttp.artifact>okhttp-jvm</okhttp.artifact>
-        <okhttp.version>5.3.2</okhttp.version>
+        <okhttp.version>5.5.1</okhttp.version>
       </properties>
     </profile>
   </profiles>

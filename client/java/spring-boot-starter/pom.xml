@@ -17,6 +17,7 @@
         <version>${boot.version}</version>
       </dependency>
     ]]></earlier.dependencies>
+    <maven.compiler.release>${boot33.release}</maven.compiler.release>
   </properties>
   <dependencyManagement>
     <dependencies>

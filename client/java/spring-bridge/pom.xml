@@ -7,6 +7,9 @@
     <version>0.2.5</version>
   </parent>
   <artifactId>breakerd-spring-bridge</artifactId>
+  <properties>
+    <maven.compiler.release>${boot33.release}</maven.compiler.release>
+  </properties>
   <dependencyManagement>
     <dependencies>
       <dependency>

@@ -93,6 +93,7 @@
       <properties>
         <boot.version>3.3.13</boot.version>
         <cloud.version>2023.0.5</cloud.version>
+        <maven.compiler.release>${boot33.release}</maven.compiler.release>
       </properties>
     </profile>
     <profile>

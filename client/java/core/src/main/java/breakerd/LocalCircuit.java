@@ -123,7 +123,7 @@ final class LocalCircuit {
 
   private boolean isHang(long now, long tookNanos) {
     boolean hasAnsweredMeanwhile = latency != 0 && now - answered < tookNanos;
-    return !hasAnsweredMeanwhile && tookNanos >= Math.min(Math.max(2 * latency, HANG_MIN_NANOS), HANG_MAX_NANOS);
+    return !hasAnsweredMeanwhile && tookNanos >= Math.clamp(2 * latency, HANG_MIN_NANOS, HANG_MAX_NANOS);
   }
 
   private void enter(State next) {

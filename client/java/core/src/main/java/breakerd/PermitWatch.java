@@ -38,7 +38,7 @@ final class PermitWatch extends PhantomReference<Permit> {
 
   /** Notes a permit that the application has to report. */
   static void add(Permit permit) {
-    replace((int) Thread.currentThread().getId() & SLOTS - 1, permit);
+    replace((int) Thread.currentThread().threadId() & SLOTS - 1, permit);
   }
 
   /** Each connection's thread calls this at least once a second. */

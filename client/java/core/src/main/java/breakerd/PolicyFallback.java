@@ -191,7 +191,7 @@ public final class PolicyFallback<T> {
       } else if (CachedValues.isOneShot(value)) {
         problem = "it can be read only once; return its content instead";
       } else {
-        long bytes = key.length() + Math.min(Math.max(sizer.applyAsLong(value), 0), Long.MAX_VALUE / 2);
+        long bytes = key.length() + Math.clamp(sizer.applyAsLong(value), 0, Long.MAX_VALUE / 2);
         store.put(new Key(type, key), new Entry(copier.apply(value), bytes, System.nanoTime()), began);
         return;
       }

@@ -59,10 +59,10 @@ final class RequestHistory {
   /** Returns null if a call no longer continues the request. */
   synchronized Progress progress(Service service, long now) {
     List<Answers> known = levelsOf(service).stream().takeWhile(names::containsKey).map(names::get).toList();
-    if (known.isEmpty() || now - known.get(0).first > CONTINUES_NANOS) {
+    if (known.isEmpty() || now - known.getFirst().first > CONTINUES_NANOS) {
       return null;
     }
-    return new Progress(known.size(), Math.max(now - known.get(known.size() - 1).latest, 0) / 1000);
+    return new Progress(known.size(), Math.max(now - known.getLast().latest, 0) / 1000);
   }
 
   /** Returns the ancestors from the top, and then the name itself. */

@@ -3,7 +3,6 @@ package breakerd;
 import breakerd.Protocol.Mode;
 import breakerd.internal.base.Outbox;
 import breakerd.internal.base.ServiceNames;
-import breakerd.internal.base.Threads;
 import breakerd.internal.pool.PoolSize;
 import breakerd.internal.pool.Reserve;
 import breakerd.internal.pool.Server;
@@ -89,11 +88,11 @@ final class Tallies {
 
   /** Returns whether this is a virtual thread for which no worker of a known pool may be waiting. */
   boolean isOnFreeVirtualThread() {
-    return Threads.isCurrentVirtual() && !threads.size.isKnown();
+    return Thread.currentThread().isVirtual() && !threads.size.isKnown();
   }
 
   Pool pool(boolean isAsynchronous) {
-    return isAsynchronous || Threads.isCurrentVirtual() ? tasks : threads;
+    return isAsynchronous || Thread.currentThread().isVirtual() ? tasks : threads;
   }
 
   /** Returns the mode of a service for which no agent has sent one. */

@@ -21,7 +21,7 @@ public final class Slots {
 
   /** Returns this thread's slot, or {@link #NONE} if it is taken. */
   public int take(long id) {
-    int slot = (1 + ((int) Thread.currentThread().getId() & count - 1)) * STRIDE;
+    int slot = (1 + ((int) Thread.currentThread().threadId() & count - 1)) * STRIDE;
     return count > 0 && ids.compareAndSet(slot, 0, id) ? slot : NONE;
   }
 

@@ -146,6 +146,6 @@ public final class RetryWatch {
   }
 
   private static long thisThread() {
-    return Thread.currentThread().getId();
+    return Thread.currentThread().threadId();
   }
 }
