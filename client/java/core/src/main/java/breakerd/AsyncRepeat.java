@@ -46,8 +46,7 @@ final class AsyncRepeat<T> {
   AsyncRepeat(RepeatableCall call, Function<String, ? extends CompletionStage<T>> function) {
     this.call = call;
     this.function = function;
-    ClassLoader loader = Thread.currentThread().getContextClassLoader();
-    asCaller = EnclosingGuards.current().around(task -> Link.CONTINUATIONS.execute(() -> Threads.withClassLoader(loader, task)));
+    asCaller = EnclosingGuards.current().around(Threads.withCurrentClassLoader(Link.CONTINUATIONS));
   }
 
   CompletableFuture<T> start() {

@@ -28,7 +28,8 @@ final class Listeners {
   }
 
   static Listeners withThreads() {
-    return new Listeners(() -> Threads.pool("breakerd-events", 1, QUEUED_MAX, new ThreadPoolExecutor.DiscardOldestPolicy()));
+    return new Listeners(() -> Threads.withCurrentClassLoader(
+        Threads.pool("breakerd-events", 1, QUEUED_MAX, new ThreadPoolExecutor.DiscardOldestPolicy())));
   }
 
   BreakerClient.Registration add(Consumer<? super BreakerEvent> listener) {

@@ -360,10 +360,11 @@ public final class Service {
       }
     }, after(permit.waitNanos));
     // The caller's continuations must not run on the JVM's only timer thread. With exceptionallyAsync, every call would
-    // submit a task, which is a new thread on a host with two cores.
+    // submit a task.
+    Executor expiries = Threads.withCurrentClassLoader(Threads.EXPIRIES);
     timer.whenComplete((none, expired) -> {
       if (expired != null && !hasEnded.getAndSet(true)) {
-        CompletableFuture.runAsync(() -> {
+        expiries.execute(() -> {
           permit.reportException(expired);
           result.completeExceptionally(expired);
           Futures.cancel(started);
@@ -678,6 +679,7 @@ public final class Service {
   }
 
   private static Executor after(long nanos) {
-    return nanos == 0 ? Runnable::run : CompletableFuture.delayedExecutor(nanos, TimeUnit.NANOSECONDS);
+    return nanos == 0 ? Runnable::run
+        : CompletableFuture.delayedExecutor(nanos, TimeUnit.NANOSECONDS, Threads.withCurrentClassLoader(Threads.EXPIRIES));
   }
 }

@@ -3,6 +3,7 @@ package breakerd;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertInstanceOf;
+import static org.junit.jupiter.api.Assertions.assertSame;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
@@ -21,8 +22,12 @@ import java.util.List;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CopyOnWriteArrayList;
 import java.util.concurrent.ExecutionException;
+import java.util.concurrent.ForkJoinPool;
 import java.util.concurrent.Future;
 import java.util.concurrent.FutureTask;
+import java.util.concurrent.Semaphore;
+import java.util.concurrent.TimeoutException;
+import java.util.function.Supplier;
 import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.Timeout;
@@ -110,6 +115,42 @@ class LinkTest {
     assertTrue(permits.get(0).get().isDecidedByAgent() && client.isAgentAvailable());
     assertInstanceOf(RejectedException.class, assertThrows(ExecutionException.class, permits.get(1)::get).getCause());
     expect("report pay p2 cancelled");
+  }
+
+  @Test
+  void timersEndCallsWhileTheCommonPoolHangs() throws Exception {
+    Service pay = connect(Duration.ofSeconds(30));
+    Semaphore hang = new Semaphore(0);
+    Supplier<CompletableFuture<Void>> blocking = () -> CompletableFuture.runAsync(hang::acquireUninterruptibly);
+    try {
+      for (int blocked = 0; blocked < ForkJoinPool.commonPool().getParallelism(); blocked++) {
+        blocking.get();
+      }
+      CompletableFuture<Permit> delayed = pay.acquireAsync();
+      expect("acquire pay 0");
+      send("rejected 1000 pay open");
+      CompletableFuture<Void> late = pay.acquireAsync().thenCompose(permit -> pay.start(permit, blocking));
+      expect("acquire pay 0");
+      send("granted  p1 1000000 1000 1");
+      assertInstanceOf(TimeoutException.class, assertThrows(ExecutionException.class, late::get).getCause());
+      assertInstanceOf(RejectedException.class, assertThrows(ExecutionException.class, delayed::get).getCause());
+    } finally {
+      hang.release(Integer.MAX_VALUE);
+    }
+  }
+
+  @Test
+  void listenersAndThreadsHaveTheClassLoaderOfTheApplication() throws Exception {
+    Service pay = connect(Duration.ofSeconds(30));
+    agent.close();
+    ClassLoader application = new ClassLoader() {};
+    CompletableFuture<ClassLoader> seen = new CompletableFuture<>();
+    Threads.withClassLoader(application,
+        () -> client.listen(event -> seen.complete(Thread.currentThread().getContextClassLoader())));
+    pay.acquire().report(Outcome.TIMEOUT);
+    pay.acquire().report(Outcome.TIMEOUT);
+    assertSame(application, seen.get());
+    Threads.withClassLoader(application, () -> assertSame(application, Threads.daemon("any", () -> {}).getContextClassLoader()));
   }
 
   @Test

@@ -1,13 +1,11 @@
 package breakerd.internal.base;
 
-import java.lang.invoke.MethodHandle;
-import java.lang.invoke.MethodHandles;
-import java.lang.invoke.MethodType;
 import java.util.concurrent.Executor;
 import java.util.concurrent.LinkedBlockingQueue;
 import java.util.concurrent.RejectedExecutionHandler;
 import java.util.concurrent.ScheduledExecutorService;
 import java.util.concurrent.ScheduledThreadPoolExecutor;
+import java.util.concurrent.SynchronousQueue;
 import java.util.concurrent.ThreadPoolExecutor;
 import java.util.concurrent.TimeUnit;
 
@@ -16,30 +14,19 @@ public final class Threads {
   /** Runs timers and attempts, and takes the agent's answers in order. */
   public static final ScheduledExecutorService SCHEDULER = scheduler("breakerd-waits");
 
-  /** Null on a JVM without virtual threads. */
-  private static final MethodHandle IS_VIRTUAL = findIsVirtual();
+  /**
+   * Ends the calls whose timer has expired. Their continuations may block, so no task waits for another. The common pool does
+   * not fit, because the application's hanging calls may hold all its threads.
+   */
+  public static final Executor EXPIRIES = new ThreadPoolExecutor(
+      0, Integer.MAX_VALUE, 1, TimeUnit.SECONDS, new SynchronousQueue<>(), task -> daemon("breakerd-timeouts", task));
 
   private Threads() {}
 
-  public static boolean isCurrentVirtual() {
-    try {
-      return IS_VIRTUAL != null && (boolean) IS_VIRTUAL.invokeExact(Thread.currentThread());
-    } catch (Throwable unavailable) {
-      return false;
-    }
-  }
-
-  private static MethodHandle findIsVirtual() {
-    try {
-      return MethodHandles.publicLookup().findVirtual(Thread.class, "isVirtual", MethodType.methodType(boolean.class));
-    } catch (ReflectiveOperationException absent) {
-      return null;
-    }
-  }
-
   public static Thread daemon(String name, Runnable task) {
-    Thread thread = new Thread(null, task, name, 0, false);
-    thread.setDaemon(true);
+    Thread thread = Thread.ofPlatform().name(name).daemon().inheritInheritableThreadLocals(false).unstarted(task);
+    // It would otherwise get the system class loader, which does not see the classes of a Spring Boot jar or a web archive.
+    thread.setContextClassLoader(Thread.currentThread().getContextClassLoader());
     return thread;
   }
 
@@ -59,6 +46,12 @@ public final class Threads {
     } catch (InterruptedException interrupted) {
       Thread.currentThread().interrupt();
     }
+  }
+
+  /** Returns an executor whose tasks have the context class loader of the current thread. */
+  public static Executor withCurrentClassLoader(Executor executor) {
+    ClassLoader loader = Thread.currentThread().getContextClassLoader();
+    return task -> executor.execute(() -> withClassLoader(loader, task));
   }
 
   public static void withClassLoader(ClassLoader loader, Runnable task) {
