@@ -1,6 +1,7 @@
 package breakerd.spring;
 
 import breakerd.Outcome;
+import breakerd.internal.outcome.Classifier;
 import java.util.List;
 import java.util.stream.Stream;
 import org.springframework.http.HttpHeaders;
@@ -40,10 +41,13 @@ final class HttpOutcomes {
     return named(outcome, "connection_closed", BROKEN_BODY);
   }
 
-  /** Spring enforces the read timeout of the JDK's client by closing the body. A broken body has a cause of its own. */
+  /**
+   * Spring enforces the read timeout of the JDK's client by closing the body. The client then gives no cause, or a cancellation,
+   * which HTTP/1 wraps in the state of its parser. A broken body has a cause of its own.
+   */
   private static boolean isClosedByTimer(Throwable error) {
-    Throwable cause = error.getCause();
-    return "closed".equals(error.getMessage()) && (cause == null || String.valueOf(cause.getMessage()).endsWith("cancelled"));
+    return "closed".equals(error.getMessage()) && (error.getCause() == null
+        || Classifier.causes(error).anyMatch(cause -> String.valueOf(cause.getMessage()).endsWith("cancelled")));
   }
 
   private static Outcome named(Outcome outcome, String failureKind, List<String> thrown) {
