@@ -15,7 +15,7 @@ import org.junit.jupiter.api.extension.ExtensionContext;
 final class NoThreadIsLeft implements BeforeEachCallback, AfterEachCallback {
   /** The pools of the JDK, JUnit and the HTTP clients, which also remain without a guard. */
   private static final Pattern POOLS = Pattern.compile(
-      "(CompletableFutureDelayScheduler|ForkJoinPool\\.commonPool|junit-|HttpClient-|Keep-Alive-|reactor-|boundedElastic-).*");
+      "(ForkJoinPool\\.commonPool|junit-|HttpClient-|Keep-Alive-|reactor-|boundedElastic-).*");
 
   private Set<Thread> before;
 

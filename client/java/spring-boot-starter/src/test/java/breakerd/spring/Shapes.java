@@ -19,7 +19,6 @@ import java.util.concurrent.TimeUnit;
 import java.util.stream.Stream;
 import org.springframework.http.ResponseEntity;
 import org.springframework.http.client.JdkClientHttpRequestFactory;
-import org.springframework.http.client.SimpleClientHttpRequestFactory;
 import org.springframework.web.client.RestClient;
 import org.springframework.web.client.RestClientException;
 
@@ -40,12 +39,8 @@ final class Shapes {
   }
 
   Object get(String url) {
-    return get(http, url);
-  }
-
-  private static Object get(RestClient sender, String url) {
     boolean isStream = url.endsWith("/stream");
-    return sender.get().uri(url).exchange((request, response) -> {
+    return http.get().uri(url).exchange((request, response) -> {
       if (!isStream) {
         response.getBody().readAllBytes();
       }
@@ -111,14 +106,7 @@ final class Shapes {
   }
 
   void impatient(String url, int millis) {
-    if (url.endsWith("/stalled")) {
-      // Java 17 cannot interrupt the read of a body.
-      SimpleClientHttpRequestFactory factory = new SimpleClientHttpRequestFactory();
-      factory.setReadTimeout(millis);
-      threads.submit(() -> get(http.mutate().requestFactory(factory).build(), url));
-    } else {
-      threads.submit(() -> threads.invokeAll(List.<Callable<Object>>of(() -> get(url)), millis, TimeUnit.MILLISECONDS));
-    }
+    threads.submit(() -> threads.invokeAll(List.<Callable<Object>>of(() -> get(url)), millis, TimeUnit.MILLISECONDS));
   }
 
   private Service service(String url) {
