@@ -20,7 +20,7 @@
     <dependency>
       <groupId>org.apache.httpcomponents.client5</groupId>
       <artifactId>httpclient5</artifactId>
-      <version>5.5.2</version>
+      <version>5.6.5</version>
       <scope>provided</scope>
     </dependency>
   </dependencies>

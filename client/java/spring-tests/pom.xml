@@ -65,7 +65,7 @@
     <dependency>
       <groupId>io.projectreactor.tools</groupId>
       <artifactId>blockhound</artifactId>
-      <version>1.0.13.RELEASE</version>
+      <version>1.0.19.RELEASE</version>
     </dependency>
     <dependency>
       <groupId>org.aspectj</groupId>
