@@ -38,8 +38,8 @@ class _Pool(urllib3.HTTPConnectionPool):
         was_idle = getattr(conn, "sock", None) is not None and now - getattr(conn, "_breakerd_idle_since", now) >= IDLE
         try:
             return super()._make_request(conn, *args, **options)
-        except LOST:
-            if was_idle and (exchange := sending.get()):
+        except OSError as error:
+            if was_idle and _is_reset_or_close(error) and (exchange := sending.get()):
                 exchange.has_lost_idle_connection = True
             raise
 
@@ -47,3 +47,8 @@ class _Pool(urllib3.HTTPConnectionPool):
         if conn is not None:
             conn._breakerd_idle_since = monotonic()
         super()._put_conn(conn)
+
+
+def _is_reset_or_close(error: OSError) -> bool:
+    """urllib3 reads on after a reset in a write. TLS then raises a plain `SSLError`, with the code of a system error."""
+    return isinstance(error, LOST) or (isinstance(error, ssl.SSLError) and error.errno == ssl.SSL_ERROR_SYSCALL)
