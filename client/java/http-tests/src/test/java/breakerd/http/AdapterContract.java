@@ -28,9 +28,11 @@ import java.util.List;
 import java.util.Locale;
 import java.util.concurrent.Callable;
 import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.ExecutionException;
 import java.util.concurrent.ExecutorService;
 import java.util.concurrent.Executors;
 import java.util.concurrent.Future;
+import java.util.concurrent.FutureTask;
 import java.util.stream.Stream;
 import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.DynamicTest;
@@ -175,6 +177,19 @@ abstract class AdapterContract {
     pod.close();
     assertThrows(ConnectException.class, () -> caller.get(pod.url("/")));
     assertEquals("timeout connect", outcomes(pod.service()));
+  }
+
+  @ParameterizedTest
+  @EnumSource(names = {"GUARDED", "BALANCED"})
+  void interruptedVirtualThreadAbandonsItsCall(Mode mode) throws Exception {
+    Pod pod = pod();
+    Caller caller = caller(mode);
+    FutureTask<Reply> call = new FutureTask<>(() -> caller.get(pod.url("/hang")));
+    Thread thread = Thread.startVirtualThread(call);
+    pod.hanging.acquire();
+    thread.interrupt();
+    assertThrows(ExecutionException.class, call::get);
+    assertEquals("abandoned", outcomes(pod.service()));
   }
 
   @Test

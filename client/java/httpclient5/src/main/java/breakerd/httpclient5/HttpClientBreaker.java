@@ -8,6 +8,7 @@ import breakerd.internal.http.HttpCall;
 import breakerd.internal.http.HttpTarget;
 import java.io.IOException;
 import java.util.Objects;
+import java.util.concurrent.CancellationException;
 import java.util.function.Function;
 import java.util.stream.Stream;
 import org.apache.hc.client5.http.DnsResolver;
@@ -152,11 +153,13 @@ public final class HttpClientBreaker {
 
   /**
    * A cancellation closes the socket, so its exception looks like that of a lost connection. A client that has been closed
-   * throws {@link IllegalStateException}, which says nothing about the service.
+   * throws {@link IllegalStateException}, which says nothing about the service. The pool throws a subclass of that for an
+   * interrupted thread.
    */
   private static Function<Throwable, Outcome> classifier(HttpRequest request) {
     return error -> {
-      if (request instanceof CancellableDependency own && own.isCancelled()) {
+      if (request instanceof CancellableDependency own && own.isCancelled()
+          || error instanceof CancellationException && Thread.currentThread().isInterrupted()) {
         return Outcome.ABANDONED;
       }
       return error instanceof IllegalStateException ? Outcome.CANCELLED : Outcome.ofException(error);

@@ -52,7 +52,10 @@ final class ObservedRuntime implements InvocationHandler {
   }
 
   private Object acquire(Method method, Object[] arguments) throws Throwable {
-    call.awaitConnection();
+    // The client retries after the interrupt of a virtual thread. That fails without a wait, so the pool is not to blame.
+    if (!Thread.currentThread().isInterrupted()) {
+      call.awaitConnection();
+    }
     Object result = forward(method, arguments);
     call.awaitService();
     return result;
