@@ -70,9 +70,10 @@ fn program(folder: &Path, name: &str) -> PathBuf {
 
 /// Has cargo build these in the profile of the tests; the profile's directory.
 fn build(targets: &[&str]) -> PathBuf {
-    // The running executable is in `deps` or `examples` below it.
+    // The running executable is somewhere below it. Cargo keeps its lock there.
     let executable = env::current_exe().expect("the system knows what it runs");
-    let folder = executable.parent().and_then(Path::parent).expect("cargo puts tests two directories deep");
+    let folder =
+        executable.ancestors().find(|folder| folder.join(".cargo-lock").is_file()).expect("cargo has built the test");
     let profile = match folder.file_name().and_then(|name| name.to_str()).expect("a profile has a name") {
         "debug" => "dev",
         other => other,
