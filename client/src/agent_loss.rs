@@ -97,7 +97,7 @@ impl LossAlarm {
         let is_due = |last: u64| (last == 0 || seconds >= last + EVERY_SECONDS).then_some(seconds);
         let is_absent = matches!(why, AskError::NoAgent(_));
         if is_absent && self.knows.load(Ordering::Relaxed)
-            || self.last.fetch_update(Ordering::Relaxed, Ordering::Relaxed, is_due).is_err()
+            || self.last.try_update(Ordering::Relaxed, Ordering::Relaxed, is_due).is_err()
         {
             return;
         }

@@ -91,7 +91,7 @@ impl Asker<'_> {
 
     /// The queue in which its call waits after a refusal.
     pub(super) fn queue(self) -> Option<(ConnectionId, WaitClass)> {
-        Some((self.connection?, self.class)).filter(|_| self.class != WaitClass::Immediate)
+        (self.class != WaitClass::Immediate).then_some((self.connection?, self.class))
     }
 }
 

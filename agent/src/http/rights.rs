@@ -132,8 +132,7 @@ mod tests {
         }
         let identity = Identity { uid: Some(7), ..Identity::default() };
         let authenticator = Authenticator { door, config: watch::channel(Arc::new(config)).1, identity };
-        let admitted =
-            authenticator.admit(&request.body(()).unwrap(), Some(1_000).filter(|_| door == ListenerKind::Socket));
+        let admitted = authenticator.admit(&request.body(()).unwrap(), (door == ListenerKind::Socket).then_some(1_000));
         admitted
             .map(|asker| asker.uid)
             .map_err(|problem| serde_json::to_value(problem).unwrap()["status"].as_u64().unwrap() as u16)

@@ -23,7 +23,7 @@ impl RetryBudget {
     pub(crate) fn earn(&self) {
         let more = |left: u64| (left < BUDGET_MAX).then(|| (left + EARNED).min(BUDGET_MAX));
         // Fails only if the budget is already full.
-        self.0.fetch_update(Ordering::Relaxed, Ordering::Relaxed, more).ok();
+        self.0.try_update(Ordering::Relaxed, Ordering::Relaxed, more).ok();
     }
 
     pub(crate) fn has_retry(&self) -> bool {
@@ -32,7 +32,7 @@ impl RetryBudget {
 
     /// Spends one retry, and returns whether the budget covered it.
     pub(crate) fn spend(&self) -> bool {
-        self.0.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(ATTEMPT)).is_ok()
+        self.0.try_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(ATTEMPT)).is_ok()
     }
 }
 

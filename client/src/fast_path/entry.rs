@@ -353,7 +353,7 @@ impl ServiceEntry {
     /// Uses up one sample, and returns whether any are left.
     fn spend_sample(&self) -> bool {
         let spend = |left: u32| left.checked_sub(1);
-        self.samples_left.fetch_update(Ordering::Relaxed, Ordering::Relaxed, spend).is_ok_and(|left| left > 1)
+        self.samples_left.try_update(Ordering::Relaxed, Ordering::Relaxed, spend).is_ok_and(|left| left > 1)
     }
 
     /// Allows the next calls to be sampled.

@@ -93,7 +93,7 @@ impl Evidence {
     /// Sums the calls to the instances that `is_counted` accepts. `rest` counts under the empty name, which no instance
     /// has.
     pub(super) fn total(&self, is_counted: impl Fn(&str) -> bool) -> Counts {
-        let rest = Some(self.rest).filter(|_| is_counted(""));
+        let rest = is_counted("").then_some(self.rest);
         self.listed.iter().filter(|(name, _)| is_counted(name)).map(|(_, of)| of.counts).chain(rest).sum()
     }
 

@@ -326,7 +326,10 @@ impl Limiter {
     /// often stays unused. Returns the part of each such peer, and credits this host's own.
     fn divide_spare(&mut self, now: MonoTime, interval: Duration) -> Duration {
         // The turn of a waiting call comes only once the cluster leaves its tokens unused.
-        let spare = |class: &mut Class| Some(class.bucket.take_overflow(now)).filter(|_| !class.demand.is_waiting(now));
+        let spare = |class: &mut Class| {
+            let overflow = class.bucket.take_overflow(now);
+            (!class.demand.is_waiting(now)).then_some(overflow)
+        };
         let unused: Duration = self.classes.iter_mut().flatten().filter_map(spare).sum();
         let peers = self.peers.values().filter(|peer| peer.report.backlog().is_some()).count() as u32;
         let part = unused.min(interval) / (peers + u32::from(self.report.backlog().is_some())).max(1);

@@ -112,7 +112,7 @@ fn table(title: &'static str, services: &[ServiceSummary]) -> Table {
         table.push(
             cells
                 .into_iter()
-                .chain(rates(Some(service.rates).filter(|_| !service.is_since_estimated)))
+                .chain(rates((!service.is_since_estimated).then_some(service.rates)))
                 .chain([why(service).into()])
                 .collect(),
         );

@@ -133,7 +133,7 @@ impl Measurement {
         // The classes of delay have no upper end, so a long queue shows only in the latencies themselves.
         let is_as_slow = low.mean_delay() * 2 > high.mean_delay() && lower.reaches(self) && self.reaches(lower);
         Unimproved {
-            failing: Some((high + low).failure_rate()).filter(|_| after.ppm() * 2 > before.ppm()),
+            failing: (after.ppm() * 2 > before.ppm()).then(|| (high + low).failure_rate()),
             delay: lower.typical().filter(|_| is_as_slow),
         }
     }

@@ -51,7 +51,7 @@ impl Statuses {
 
 impl Default for Statuses {
     fn default() -> Self {
-        Self(vec![200..=299])
+        Self(Vec::from([200..=299]))
     }
 }
 

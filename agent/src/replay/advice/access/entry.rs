@@ -70,7 +70,7 @@ impl<'a> Entry<'a> {
             return Err(Skip::NotForwarded);
         }
         let last = |role| record.durations(role).last().flatten();
-        let between = || Some(end?.checked_sub(start?)? as f64).filter(|_| record.has(Role::AlbStatus));
+        let between = || record.has(Role::AlbStatus).then_some(end?.checked_sub(start?)? as f64);
         let total = last(Role::Total).or_else(between);
         let took = if attempt == Attempt::Connected {
             last(Role::ConnectTime)
