@@ -1,6 +1,7 @@
 """A busy application or a delayed agent: refusals and limits hold, and load alone refuses nothing."""
 
 import logging
+import os
 import signal
 import socket
 import subprocess
@@ -60,6 +61,20 @@ class Load(Stage):
             return time.monotonic() - began < 0.7 and [permit]
 
         return wait_for("a call within the agent's heartbeat", call)[0]
+
+    def test_a_loop_of_failures_waits_for_an_agent_that_is_briefly_stopped(self):
+        agent = self.agent("failure_threshold: 5, recovery_timeout: 1m")
+        service = self.located(self.client(agent, DEFAULT), "payments")
+        agent.process.send_signal(signal.SIGSTOP)
+        os.waitpid(agent.process.pid, os.WUNTRACED)
+        resume = threading.Timer(0.03, agent.process.send_signal, [signal.SIGCONT])
+        resume.start()
+        calls = 0
+        while calls < 100 and (permit := attempt(service)):
+            permit.failure("connect")
+            calls += 1
+        resume.join()
+        self.assertLessEqual(calls, 20)
 
     def test_the_first_burst_of_a_process_does_not_pass_an_override(self):
         agent = self.agent()
