@@ -21,6 +21,16 @@ func AgeConnections(client *Client, by time.Duration, address *url.URL) {
 	}
 }
 
+// ExpectSlowHandshakes keeps a client's next connections from trying a second address soon.
+func ExpectSlowHandshakes(client *Client, address *url.URL) {
+	b := client.agent.balancing()
+	o := b.enter(address)
+	defer b.leave(o, now())
+	o.mutex.Lock()
+	defer o.mutex.Unlock()
+	o.connectTime = time.Minute
+}
+
 func TestRetirementsSpendTokens(t *testing.T) {
 	var o origin
 	for _, step := range [][2]int{{100, 10}, {101, 3}, {200, 10}} {

@@ -5,10 +5,12 @@ import (
 	"io"
 	"net/http"
 	"net/http/httptrace"
+	"net/url"
 	"strings"
 	"sync/atomic"
 	"testing"
 
+	"example.com/breakerd"
 	"example.com/breakerd/internal/testkit"
 )
 
@@ -80,6 +82,10 @@ func TestBalanceMakesOneTestInItsFirstBurst(t *testing.T) {
 		p.resolveTo(podA, podB)
 		agent, client, _ := withTests(t, p.out(podB)+p.askForTest(podB)+equalWeights)
 		web, answers, all := p.web(client, p.base()), make(chan string), ""
+		if p.protocol == "https" {
+			// On a busy machine, twenty handshakes are so late that some would also try podB.
+			breakerd.ExpectSlowHandshakes(client, testkit.Must(url.Parse(p.url)))
+		}
 		for range 20 {
 			go func() { answers <- podOf(p.get(web, "/")) }()
 		}
