@@ -46,19 +46,16 @@ install_packages() {
 # Puts a Python environment with the client's development tools first on the PATH.
 use_python_environment() {
   local python=$target/python
-  python3 -c 'import sys; sys.exit(sys.version_info < (3, 10))' || fail "Python 3.10 or newer is required"
-  python3 -c 'import ensurepip' 2>/dev/null || install_packages python3-venv:python3-venv
+  python3 -c 'import sys; sys.exit(sys.version_info < (3, 15))' || fail "Python 3.15 or newer is required"
   [ -x "$python/bin/pip" ] || python3 -m venv "$python"
   export PATH="$python/bin:$PATH" RUFF_CACHE_DIR="$python/ruff" MYPY_CACHE_DIR="$python/mypy"
-  # Dependency groups need pip 25.1.
-  pip install --quiet --disable-pip-version-check 'pip>=25.1'
-  step pip install --quiet --group client/python/pyproject.toml:dev
+  step pip install --quiet --disable-pip-version-check --group client/python/pyproject.toml:dev
 }
 
 # Puts the cargo subcommand NAME on the PATH. It is built without optimization, because the build takes
 # much longer than the run.
 use_cargo_tool() {
-  local -A versions=([cargo-deb]=3.8.0 [cargo-semver-checks]=0.51.0)
+  local -A versions=([cargo-deb]=3.8.0 [cargo-semver-checks]=0.52.0)
   local name=$1 version=${versions[$1]}
   export PATH="$cache/tools/bin:$PATH"
   [[ $("$name" --version 2>/dev/null) == *" $version" ]] ||
@@ -69,11 +66,10 @@ use_cargo_tool() {
 
 # Installs the programs that Debian lacks from conda-forge, into $target/conda.
 install_conda_programs() {
-  [[ ! -x $target/conda/bin/golangci-lint || ! -x $target/conda/bin/actionlint ]] || return 0
-  command -v micromamba >/dev/null || fail "micromamba is required, to install actionlint, cargo-deny, golangci-lint and Python 3.10"
+  [[ ! -x $target/conda/bin/cargo-deny || ! -x $target/conda/bin/actionlint ]] || return 0
+  command -v micromamba >/dev/null || fail "micromamba is required, to install actionlint and cargo-deny"
   rm -rf "$target/conda"
-  step micromamba create --quiet --yes --prefix "$target/conda" --channel conda-forge \
-    actionlint=1.7 cargo-deny=0.19 golangci-lint=2.12 python=3.10 pip
+  step micromamba create --quiet --yes --prefix "$target/conda" --channel conda-forge actionlint=1.7 cargo-deny=0.19
 }
 
 # Puts Kubernetes' control plane, kubectl and helm from conda-forge on the PATH.

@@ -7,7 +7,8 @@ scratch=$(mktemp -d)
 trap 'rm -rf "$scratch"' EXIT
 
 use_java() {
-  install_packages javac:default-jdk-headless mvn:maven
+  command -v javac >/dev/null || fail "JDK 25 or newer is required"
+  command -v mvn >/dev/null || fail "Maven 3.10 or newer is required"
   export MAVEN_OPTS="-XX:TieredStopAtLevel=1 -XX:+UseSerialGC -Dmaven.repo.local=$cache/maven"
 }
 
@@ -16,22 +17,13 @@ maven() {
 }
 
 use_node() {
-  install_packages node:nodejs npm:npm
+  command -v npm >/dev/null || fail "Node 26 or newer is required, with npm"
   export npm_config_audit=false npm_config_fund=false npm_config_loglevel=error npm_config_prefer_offline=true
   export npm_config_cache=$cache/npm
 }
 
-recent_node=$cache/node-26
-install_recent_node() {
-  [ ! -e "$recent_node/installed" ] || return 0
-  command -v micromamba >/dev/null || fail "micromamba is required, to install Node 26"
-  rm -rf "$recent_node"
-  step micromamba create --quiet --yes --prefix "$recent_node" --channel conda-forge nodejs=26
-  touch "$recent_node/installed"
-}
-
 use_go() {
-  command -v go >/dev/null || fail "Go 1.25 or newer is required"
+  command -v go >/dev/null || fail "Go 1.27 or newer is required"
   export GOMODCACHE=${GOMODCACHE:-$cache/go/modules} GOCACHE=${GOCACHE:-$cache/go/build} GOFLAGS='-modcacherw -trimpath'
 }
 

@@ -11,7 +11,7 @@ use breaker_tests::harness::{Ended, binaries, require_root};
 use breaker_tests::tidy::root;
 
 #[test]
-#[ignore = "needs root, unshare, and Python 3.10 with the dev group of pyproject.toml"]
+#[ignore = "needs root, unshare, and Python 3.15 with the dev group of pyproject.toml"]
 fn the_python_client_passes_its_own_tests() {
     require_root();
     let mut tests = Command::new("python3");
