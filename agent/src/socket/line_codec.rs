@@ -1,6 +1,6 @@
 //! Reads and writes the lines of the line protocol: UTF-8, with a tab between fields.
 //!
-//! Java, Node and Go use a text protocol, because Java 17 and Node cannot receive a file descriptor without native
+//! Java, Node and Go use a text protocol, because Java and Node cannot receive a file descriptor without native
 //! code, and Java has no JSON parser. Tickets keep the rules for permits, late outcomes and restarts in the agent.
 
 use std::fmt::{Display, Write};
