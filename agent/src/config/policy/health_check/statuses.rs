@@ -51,7 +51,8 @@ impl Statuses {
 
 impl Default for Statuses {
     fn default() -> Self {
-        Self(Vec::from([200..=299]))
+        let successes = 200..=299;
+        Self(vec![successes])
     }
 }
 
