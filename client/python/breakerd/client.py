@@ -24,6 +24,7 @@ from .base.wire import (
     FALLBACK,
     GRANTED,
     INVALID_NAME,
+    PICK_AGENT,
     REJECTED,
     RULE,
     UNKNOWN_SERVICE,
@@ -335,9 +336,13 @@ class Client:
         if session is not None:
             session.finish()
 
-    def ask(self, service: Service, pick: int, *, follows_failures: bool = False) -> Permit:
+    def ask(self, service: Service, pick: int) -> Permit:
         """Asks the agent for a permit. Raises `Rejected` or `Undecided`."""
-        return self._ask(service, pick, None, follows_failures)
+        return self._ask(service, pick, None)
+
+    def _ask_after_failures(self, service: Service) -> Permit:
+        """Waits as for any call that the agent may reject, although the page still allows all."""
+        return self._ask(service, PICK_AGENT, None, True)
 
     def _ask(self, service: Service, pick: int, attempt: Attempt | None, follows_failures: bool = False) -> Permit:
         def request(session: Session) -> Answer:

@@ -64,7 +64,8 @@ class AgentClient(Owner, RetrySource, RuleSource, Source, Protocol):
     _strikes: Strikes
     _histories: Histories
 
-    def ask(self, service: Service, pick: int, *, follows_failures: bool = False) -> Permit: ...
+    def ask(self, service: Service, pick: int) -> Permit: ...
+    def _ask_after_failures(self, service: Service) -> Permit: ...
     def resume(self, service: Service) -> Tally | None: ...
     def ask_why(self, service: Service, tally: Tally, take: Callable[[Answer], None]) -> None: ...
     def _count(self, **calls: int) -> None: ...
@@ -783,9 +784,10 @@ class Service:
         if word & PERMIT or is_counted or not is_in_share:
             return self._ask_in_turn(tally, word, PICK_CLIENT if is_in_share else PICK_AGENT)
         if share == ALL_PPM and tally.claim_check():
+            self._has_ended_probe = False
             # Without an answer, the page decides.
             with suppress(Undecided):
-                return attempt() if attempt else self._ask(PICK_AGENT, follows_failures=True)
+                return attempt() if attempt else self._client._ask_after_failures(self)
         turn = tally.turn(word)
         if share == ALL_PPM and not self._has_inner_guards:
             self._turn = turn
@@ -816,9 +818,9 @@ class Service:
         finally:
             turn.release()
 
-    def _ask(self, pick: int, *, follows_failures: bool = False) -> Permit:
+    def _ask(self, pick: int) -> Permit:
         self._has_ended_probe = False
-        return self._client.ask(self, pick, follows_failures=follows_failures)
+        return self._client.ask(self, pick)
 
     def _without_answer(self, trouble: Exception, *, counts_rejection: bool) -> Permit:
         return self._client._without_answer(self, trouble, counts_rejection=counts_rejection)
