@@ -26,6 +26,7 @@ final class Pod implements AutoCloseable {
   private static final HeldCertificate CERTIFICATE = new HeldCertificate.Builder().addSubjectAlternativeName("shop.test").build();
   static final HandshakeCertificates TLS = new HandshakeCertificates.Builder()
       .heldCertificate(CERTIFICATE).addTrustedCertificate(CERTIFICATE.certificate()).build();
+  private static final Set<Integer> USED_PORTS = ConcurrentHashMap.newKeySet();
 
   final List<String> requests = new CopyOnWriteArrayList<>();
   final Set<InetSocketAddress> connections = ConcurrentHashMap.newKeySet();
@@ -43,8 +44,7 @@ final class Pod implements AutoCloseable {
   private final HttpServer server;
 
   Pod(String address, int port, boolean isSecure) throws IOException {
-    InetSocketAddress local = new InetSocketAddress(address, port);
-    server = isSecure ? HttpsServer.create(local, 0) : HttpServer.create(local, 0);
+    server = bind(new InetSocketAddress(address, port), isSecure);
     if (server instanceof HttpsServer secure) {
       secure.setHttpsConfigurator(new HttpsConfigurator(TLS.sslContext()));
     }
@@ -60,6 +60,19 @@ final class Pod implements AutoCloseable {
     // A request that its caller gives up may arrive at any later time, so it is not recorded.
     server.createContext("/void", HttpExchange::close);
     server.start();
+  }
+
+  /** The process has one balancer, so a service with an earlier test's port would inherit its state. */
+  private static HttpServer bind(InetSocketAddress local, boolean isSecure) throws IOException {
+    while (true) {
+      HttpServer bound = isSecure ? HttpsServer.create(local, 0) : HttpServer.create(local, 0);
+      if (local.getPort() != 0 || USED_PORTS.add(bound.getAddress().getPort())) {
+        return bound;
+      }
+      // Only a started server releases its socket.
+      bound.start();
+      bound.stop(0);
+    }
   }
 
   InetSocketAddress address() {
