@@ -10,7 +10,7 @@ import sys
 from pathlib import Path
 
 EXCEPTIONS = Path(__file__).with_name("exceptions.txt")
-ENTRY = re.compile(r"(\S+):([1-9]\d*) \| (?:security|wrong result): \S.*\n- (\S.*)\n\+ (\S.*)")
+ENTRY = re.compile(r"(\S+):([1-9]\d*) \| (?:security|wrong result|runtime): \S.*\n- (\S.*)\n\+ (\S.*)")
 
 
 def amend(root: Path, exceptions: str) -> None:
