@@ -24,7 +24,6 @@ from .base.wire import (
     FALLBACK,
     GRANTED,
     INVALID_NAME,
-    PICK_AGENT,
     REJECTED,
     RULE,
     UNKNOWN_SERVICE,
@@ -340,13 +339,9 @@ class Client:
         """Asks the agent for a permit. Raises `Rejected` or `Undecided`."""
         return self._ask(service, pick, None)
 
-    def _ask_after_failures(self, service: Service) -> Permit:
-        """Waits as for any call that the agent may reject, although the page still allows all."""
-        return self._ask(service, PICK_AGENT, None, True)
-
-    def _ask(self, service: Service, pick: int, attempt: Attempt | None, follows_failures: bool = False) -> Permit:
+    def _ask(self, service: Service, pick: int, attempt: Attempt | None) -> Permit:
         def request(session: Session) -> Answer:
-            patience = self._wait(service, session, is_awaited=follows_failures or bool(attempt and attempt.wait_us))
+            patience = self._wait(service, session, is_attempt=bool(attempt and attempt.wait_us))
             return session.ask(service, pick, patience, attempt.wait_us if attempt else 0)
 
         try:
@@ -623,7 +618,7 @@ class Client:
         """Returns for how long the agent may be silent. `is_awaited` says that the answer decides something now."""
         return self._deadline + (GRACE if is_awaited and (session.has_served or not self._is_silent) else 0)
 
-    def _wait(self, service: Service, session: Session, *, is_awaited: bool) -> float:
+    def _wait(self, service: Service, session: Session, *, is_attempt: bool) -> float:
         """Returns for how long the agent may be silent. A call that it cannot reject waits only for the deadline."""
         slot = self._slots.get(service.path)
         word = slot and slot.live_word()
@@ -631,7 +626,8 @@ class Client:
             # The page cannot decide without a slot, so the wait lasts until the agent counts as lost.
             return self._deadline + PATIENCE
         is_only_tracked = slot and word and purpose_of(slot.words, word) == TRACKING and word & SHARE
-        return self._patience(session, is_awaited or service.has_shared_pool or not is_only_tracked)
+        follows_failures = (tally := service.placed) is not None and tally.is_checking
+        return self._patience(session, is_attempt or follows_failures or service.has_shared_pool or not is_only_tracked)
 
     def _without_answer(self, service: Service, trouble: Exception, *, counts_rejection: bool) -> Permit:
         """Rejects the call if the agent is only slow and its page requires a permit. Otherwise the call goes ahead."""

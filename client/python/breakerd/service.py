@@ -65,7 +65,6 @@ class AgentClient(Owner, RetrySource, RuleSource, Source, Protocol):
     _histories: Histories
 
     def ask(self, service: Service, pick: int) -> Permit: ...
-    def _ask_after_failures(self, service: Service) -> Permit: ...
     def resume(self, service: Service) -> Tally | None: ...
     def ask_why(self, service: Service, tally: Tally, take: Callable[[Answer], None]) -> None: ...
     def _count(self, **calls: int) -> None: ...
@@ -784,10 +783,13 @@ class Service:
         if word & PERMIT or is_counted or not is_in_share:
             return self._ask_in_turn(tally, word, PICK_CLIENT if is_in_share else PICK_AGENT)
         if share == ALL_PPM and tally.claim_check():
-            self._has_ended_probe = False
-            # Without an answer, the page decides.
-            with suppress(Undecided):
-                return attempt() if attempt else self._client._ask_after_failures(self)
+            tally.is_checking = True
+            try:
+                # Without an answer, the page decides.
+                with suppress(Undecided):
+                    return attempt() if attempt else self._ask(PICK_AGENT)
+            finally:
+                tally.is_checking = False
         turn = tally.turn(word)
         if share == ALL_PPM and not self._has_inner_guards:
             self._turn = turn

@@ -99,7 +99,7 @@ class FakeClient(Client):
         """Returns how many calls to a service were rejected."""
         return self._breakers[checked(service)].rejections
 
-    def _ask(self, service: Service, _pick: int, attempt: Attempt | None, _follows_failures: bool = False) -> Permit:
+    def _ask(self, service: Service, _pick: int, attempt: Attempt | None) -> Permit:
         """Decides a call, as the agent would."""
         with self._breakers_lock:
             called = self._breakers[service.path]

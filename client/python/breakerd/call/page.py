@@ -286,6 +286,7 @@ class Tally:
         self._called_at = self._settled_at = monotonic()
         self._polled_until = 0.0
         self._failures = 0  # Reported in a row.
+        self.is_checking = False  # Whether a call asks the agent because of them.
         self._drawn = 0
         self._drawing = threading.Lock()
 
