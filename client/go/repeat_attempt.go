@@ -5,6 +5,7 @@ package breakerd
 import (
 	"context"
 	"io"
+	"math"
 	"net/http"
 	"runtime"
 	"runtime/debug"
@@ -115,6 +116,10 @@ func (a *attempt[T]) drop(isOvertaken bool) {
 	if !a.isTaken {
 		a.balanced.end(notSent)
 		a.permit.end(notSent)
+	} else if response, _ := any(a.value).(*http.Response); response != nil && a.balanced != nil {
+		// net/http drains a short body after Close. The retired connection would then return to the pool, and make the next
+		// call dial twice. Nobody else sees this response.
+		response.ContentLength = math.MaxInt64
 	}
 	if a.ctx.Interrupt(context.Canceled); a.isTaken {
 		a.closeValue()
