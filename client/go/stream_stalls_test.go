@@ -337,6 +337,8 @@ func TestStallCountsForItsAddress(t *testing.T) {
 			if w.Header().Set("Content-Type", "text/event-stream"); r.URL.Path == "/stall" {
 				w.(http.Flusher).Flush()
 				<-r.Context().Done()
+				// TLS announces a close before it stops reading, so a body could still reach the caller.
+				panic(http.ErrAbortHandler)
 			}
 		}
 		p.script.Store(&script)
