@@ -35,6 +35,12 @@ fn resume_what_if(commit: &str) -> (Vec<String>, Value) {
 }
 
 #[test]
+fn capture_and_what_if_journal_of_ee348bd3_resume_without_repeating_a_run() {
+    let (added, _) = resume_what_if("ee348bd3");
+    assert!(added.is_empty(), "{added:?}");
+}
+
+#[test]
 fn capture_and_what_if_journal_of_6eb014f8_resume_without_repeating_a_run() {
     let (added, _) = resume_what_if("6eb014f8");
     assert!(added.is_empty(), "{added:?}");

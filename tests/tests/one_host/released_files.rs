@@ -29,6 +29,7 @@ const V0_2_1: Release = Release { commit: "b1b8f11b", saved_at: 1_798_795_551 };
 const V0_2_2: Release = Release { commit: "89f9ba80", saved_at: 1_798_875_191 };
 const V0_2_3: Release = Release { commit: "154ee41a", saved_at: 1_799_034_847 };
 const V0_2_4: Release = Release { commit: "6eb014f8", saved_at: 1_799_097_622 };
+const V0_2_5: Release = Release { commit: "ee348bd3", saved_at: 1_799_424_119 };
 
 impl Release {
     fn fixture(&self, name: &str) -> PathBuf {
@@ -130,6 +131,11 @@ fn overrides_keys_and_records_of_6eb014f8_are_kept() {
     assert_recursive_overrides_are_kept(&assert_kept(&V0_2_4));
 }
 
+#[test]
+fn overrides_keys_and_records_of_ee348bd3_are_kept() {
+    assert_recursive_overrides_are_kept(&assert_kept(&V0_2_5));
+}
+
 fn assert_recursive_overrides_are_kept(agent: &Agent) {
     agent.report(&["reports/daily", "media/video"], &CallReport::success(), 1);
     let states = ["staging*pay", "reports/daily", "media/video"].map(|service| agent.service(service).state);
@@ -146,7 +152,7 @@ fn saved_peers_and_gateways_are_read() {
             seeds: [address.to_owned()].into(),
             addresses: [address.parse().unwrap()].into(),
         };
-        for release in [V0_1_1, V0_2_0, V0_2_1, V0_2_2, V0_2_3, V0_2_4] {
+        for release in [V0_1_1, V0_2_0, V0_2_1, V0_2_2, V0_2_3, V0_2_4, V0_2_5] {
             assert_eq!(SavedPeers::read(release.read(file).as_bytes()).as_ref(), Some(&expected), "{}", release.commit);
         }
     }
@@ -222,6 +228,13 @@ fn at_the_time_of_the_files_every_answer_is_that_of_154ee41a() {
 fn at_the_time_of_the_files_every_answer_is_that_of_6eb014f8() {
     let agent = assert_same_answers(&V0_2_4);
     assert_same_answer(&agent, &V0_2_4, "explain ledger --at 2027-01-04T21:19:18.048Z");
+}
+
+#[test]
+#[ignore = "needs faketime"]
+fn at_the_time_of_the_files_every_answer_is_that_of_ee348bd3() {
+    let agent = assert_same_answers(&V0_2_5);
+    assert_same_answer(&agent, &V0_2_5, "explain ledger --at 2027-01-08T16:00:50.832Z");
 }
 
 fn assert_same_answers(release: &Release) -> Agent {
