@@ -1,15 +1,14 @@
 //! The bounded store of tracked services. A service is found by name or by its [`SlotId`].
 //!
-//! Creating a service creates its ancestors. A full store evicts the least recently used idle service: one that is
-//! Closed, and has no cluster trip, permit or child. An Open breaker is evicted only if it is abandoned (`disuse`), or
-//! a flood of names could reset it. The eviction queue is lazy: only idle services enter it, and a use does not move
-//! them. At its head, a service that was used since is requeued, and one that is no longer idle is dropped until it is
-//! idle again.
+//! Creating a service creates its ancestors. A full store evicts an idle service (`eviction`): one that is Closed, and has
+//! no cluster trip, permit or child. An Open breaker is evicted only if it is abandoned (`disuse`), or a flood of names
+//! could reset it.
 
 mod backlogs;
 mod blame;
 pub mod cluster_trip;
 mod disuse;
+mod eviction;
 pub mod index;
 pub mod inheritance;
 mod job_pace;
@@ -36,6 +35,7 @@ use super::policy::PolicyResolver;
 use super::rate_limit::RateLimits;
 use super::switches::RuleSwitches;
 use super::time::MonoTime;
+use eviction::{EvictionKey, EvictionQueues};
 use index::{HashSeed, NameIndex};
 use users::Caller;
 
@@ -51,8 +51,8 @@ pub struct Services {
     free: Vec<SlotId>,
     index: NameIndex,
     names: BTreeMap<ServiceName, SlotId>,
-    /// The eviction queue, ordered by last use at the time of queueing. `uses` numbers the uses.
-    eviction_queue: BTreeSet<(u64, SlotId)>,
+    eviction_queues: EvictionQueues,
+    /// Numbers the uses of all services.
     uses: u64,
     deadlines: BTreeSet<(MonoTime, SlotId)>,
     limit: usize,
@@ -181,9 +181,14 @@ impl Services {
         let service = self.at_mut(slot);
         service.last_use = last_use;
         if is_idle && service.queued_at.is_none() {
-            service.queued_at = Some(last_use);
-            self.eviction_queue.insert((last_use, slot));
+            self.enqueue(slot);
         }
+    }
+
+    fn enqueue(&mut self, slot: SlotId) {
+        let key = EvictionKey::of(self.at(slot));
+        self.at_mut(slot).queued_at = Some(key);
+        self.eviction_queues.insert(key, slot);
     }
 
     /// Begins to track a service and its ancestors; `None` if there is no room and none can be made.
@@ -242,13 +247,11 @@ impl Services {
 
     /// Evicts one idle service. Returns whether there was one.
     fn evict_one(&mut self) -> bool {
-        while let Some((last_use, slot)) = self.eviction_queue.pop_first() {
+        while let Some(slot) = self.eviction_queues.pop(self.limit) {
             if !self.is_idle(slot) {
                 self.at_mut(slot).queued_at = None;
-            } else if self.at(slot).last_use > last_use {
-                let last_use = self.at(slot).last_use;
-                self.at_mut(slot).queued_at = Some(last_use);
-                self.eviction_queue.insert((last_use, slot));
+            } else if self.at(slot).queued_at != Some(EvictionKey::of(self.at(slot))) {
+                self.enqueue(slot);
             } else {
                 self.remove(slot);
                 return true;
@@ -267,8 +270,8 @@ impl Services {
 
     fn remove(&mut self, slot: SlotId) {
         self.arm(slot, None);
-        if let Some(at) = self.at(slot).queued_at {
-            self.eviction_queue.remove(&(at, slot));
+        if let Some(key) = self.at(slot).queued_at {
+            self.eviction_queues.remove(key, slot);
         }
         let name = self.at(slot).name.clone();
         self.index.remove(&name);

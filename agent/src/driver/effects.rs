@@ -43,6 +43,7 @@ impl Driver {
         for (service, notice) in &notices {
             self.engine.observe(now, Observed::Service(service, notice));
             self.recorder.record_notice(self.engine.host(now, &self.warnings), service, notice);
+            self.protect_incidents(service);
             self.engine.log_service_notice(service, notice);
         }
         let events: Vec<Event> = notices.iter().filter_map(|(service, notice)| event(service, notice)).collect();

@@ -2,6 +2,7 @@
 
 use super::Driver;
 use super::engine::Engine;
+use crate::core::name::ServiceName;
 use crate::core::time::MonoTime;
 use crate::core::warnings::Warnings;
 use crate::notices::{Source, notice};
@@ -23,8 +24,16 @@ impl Driver {
         self.recorder.review_incidents(host, || self.waiting.by_service(), self.drills.current());
         self.recorder.sample_history(host);
         let ended = self.recorder.review_rejections(host);
+        self.recorder.ledger().ongoing().iter().for_each(|service| self.engine.registry.note_incident(service));
         if !ended.is_empty() {
             self.announce(now, &ended);
+        }
+    }
+
+    /// Tells the registry if the service has an incident on record, which its eviction would erase.
+    pub(super) fn protect_incidents(&mut self, service: &ServiceName) {
+        if self.recorder.ledger().latest(service).is_some() {
+            self.engine.registry.note_incident(service);
         }
     }
 

@@ -139,6 +139,7 @@ impl Driver {
             let (registry, mut context) = self.engine.context(now);
             registry.restore(&mut context, kept, away);
             self.recorder.restore_incidents(self.engine.services(), &name, incidents, away);
+            self.protect_incidents(&name);
         }
         if let Some(difference) = saved.cluster.and_then(|cluster| cluster.difference(&self.saved_cluster())) {
             let dropped = self.overrides.leave_cluster(now);

@@ -33,6 +33,7 @@ mod nginx_guard;
 mod outcomes;
 mod overrides;
 mod page;
+mod passing_names;
 mod permits;
 mod readme;
 mod released_files;

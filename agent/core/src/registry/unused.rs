@@ -9,6 +9,13 @@ use crate::reason::Reason;
 use crate::services::{Context, Elsewhere, SlotId};
 
 impl Registry {
+    /// Notes that a service has an incident on record, so that a full store evicts it last.
+    pub fn note_incident(&mut self, service: &ServiceName) {
+        if let Some(slot) = self.services.find(service.as_str()) {
+            self.services.at_mut(slot).has_incident = true;
+        }
+    }
+
     /// Closes a service if it is unused and nothing keeps it open. `otherwise` counts if peers know nothing of it.
     pub(super) fn review(&mut self, context: &mut Context<'_>, slot: SlotId, otherwise: Elsewhere) {
         let service = self.services.at(slot);

@@ -9,6 +9,7 @@ use super::Context;
 use super::SlotId;
 use super::backlogs::Backlogs;
 use super::cluster_trip::ClusterTrip;
+use super::eviction::EvictionKey;
 use super::inheritance::RecursiveOverride;
 use super::own_report::OwnEvidence;
 use super::users::{Caller, Users};
@@ -76,7 +77,9 @@ pub struct Service {
     /// The number of its last use, among those of all services.
     pub last_use: u64,
     /// Its key in the eviction queue, if it is queued.
-    pub queued_at: Option<u64>,
+    pub queued_at: Option<EvictionKey>,
+    /// Whether an incident is on record, which its eviction would erase.
+    pub has_incident: bool,
     /// The level that was last published.
     pub decided: Option<Level>,
     /// Whether a client follows its outlook, or that of a descendant.
@@ -172,6 +175,7 @@ impl Service {
             unused_before: Duration::ZERO,
             last_use: 0,
             queued_at: None,
+            has_incident: false,
             decided: None,
             is_located: false,
             probe_wait: None,

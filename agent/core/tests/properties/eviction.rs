@@ -1,6 +1,7 @@
 //! Which service is evicted when the registry is full, against a plain list of names in order of their last use.
 
 use breaker_core::breaker::state::{Action, StateKind};
+use breaker_core::name::ServiceName;
 use breaker_core::outcome::Outcome;
 use breaker_core::registry::{Answer, Settings};
 use breaker_core::services::permits::PermitId;
@@ -39,11 +40,12 @@ struct Lru {
 }
 
 impl Lru {
-    /// Makes room for a name that is not tracked by the removal of the first that is idle. Whether it is tracked now.
-    fn touch(&mut self, name: &'static str, is_idle: impl Fn(&str) -> bool) -> bool {
+    /// Makes room for a name that is not tracked by the removal of the first idle one of the lowest rank. Whether it is
+    /// tracked now. A fifth of these small stores is no service, so no rank is spared.
+    fn touch(&mut self, name: &'static str, idle_rank: impl Fn(&str) -> Option<usize>) -> bool {
         if !self.names.contains(&name) && self.names.len() == self.limit {
-            match self.names.iter().position(|name| is_idle(name)) {
-                Some(first) => drop(self.names.remove(first)),
+            match self.names.iter().enumerate().filter_map(|(at, name)| Some((idle_rank(name)?, at))).min() {
+                Some((_, first)) => drop(self.names.remove(first)),
                 None => return false,
             }
         }
@@ -53,9 +55,11 @@ impl Lru {
     }
 }
 
-fn is_idle(fixture: &Fixture, name: &str) -> bool {
+fn idle_rank(fixture: &Fixture, name: &str) -> Option<usize> {
     let view = fixture.registry.services().view(name).expect("it is tracked");
-    view.breaker.state().kind() == StateKind::Closed && view.in_flight == 0
+    let calls = view.totals.ended.all() + view.totals.rejected;
+    (view.breaker.state().kind() == StateKind::Closed && view.in_flight == 0)
+        .then(|| usize::from(calls >= 2) + usize::from(calls >= 10))
 }
 
 proptest! {
@@ -72,7 +76,7 @@ proptest! {
         let mut untracked = 0;
         for step in steps {
             let before = fixture.clone();
-            let idle = |name: &str| is_idle(&before, name);
+            let idle = |name: &str| idle_rank(&before, name);
             match step {
                 Step::Ask(at) => {
                     let tracked = lru.touch(NAMES[at], idle);
@@ -112,6 +116,40 @@ proptest! {
             prop_assert_eq!(fixture.registry.untracked(), untracked);
         }
     }
+}
+
+#[test]
+fn passing_names_evict_only_services_of_their_own_rank() {
+    for (flood_calls, survivors) in
+        [(1, &["incident", "busy", "quiet"][..]), (3, &["incident", "busy"]), (20, &["incident", "quiet"])]
+    {
+        let mut fixture = Fixture::with(three_in_a_row(), Settings { services_max: 50, ..settings() });
+        fixture.calls("incident", Outcome::Success, 1).calls("busy", Outcome::Success, 10).calls(
+            "quiet",
+            Outcome::Success,
+            2,
+        );
+        fixture.registry.note_incident(&ServiceName::parse("incident").unwrap());
+        for number in 0..500 {
+            fixture.calls(&format!("api/orders/{number}"), Outcome::Success, flood_calls);
+        }
+        let services = fixture.registry.services();
+        let kept = ["incident", "busy", "quiet"].into_iter().filter(|name| services.view(name).is_some());
+        assert_eq!((kept.collect::<Vec<_>>().as_slice(), services.tracked()), (survivors, 50));
+    }
+}
+
+#[test]
+fn new_services_trip_in_a_store_that_is_full_of_old_ones() {
+    let mut fixture = Fixture::with(three_in_a_row(), Settings { services_max: 50, ..settings() });
+    for number in 0..50 {
+        fixture.calls(&format!("old-{number}"), Outcome::Success, 20);
+    }
+    let new = Vec::from_iter((0..10).map(|number| format!("new-{number}")));
+    for name in new.iter().cycle().take(3 * new.len()) {
+        fixture.call(name, Outcome::Failure);
+    }
+    assert!(new.iter().all(|name| fixture.state(name) == StateKind::Open));
 }
 
 // The one evictable service is found among any number of others.
