@@ -77,11 +77,14 @@ proxies:
     # nginx reads the decisions from the directory PATH.d.
     log: off
 
-# Communication between agents. With "gossip: off", the agent is a complete
-# circuit breaker for this host only.
+# Communication between agents. It starts only if you name an address, a seed,
+# a keyring or a fleet, and never with "gossip: off". Without it, the agent is a
+# complete circuit breaker for this host only.
 gossip:
-  # The UDP address to listen on. Any address but loopback requires a keyring.
-  listen: "127.0.0.1:7373"
+  # The UDP address to listen on. Default: 127.0.0.1:7373. Any address but
+  # loopback requires a keyring. Without one, every local user can join the
+  # cluster and override breakers.
+  #   listen: 10.0.0.7:7373
   # The address at which peers reach this agent. Default: the listen address.
   # Required with 0.0.0.0.
   #   advertise: 10.0.0.7:7373

@@ -44,9 +44,10 @@ pub fn over_the_network() -> io::Result<Pinger> {
     Ok(Arc::new(move |request| Box::pin(ping(request.check, Arc::clone(&clients)))))
 }
 
-/// Runs the requested pings with bounded concurrency until `stop` is cancelled.
+/// Runs the requested pings, up to `at_once_max` at a time, until `stop` is cancelled.
 pub async fn run(
     pinger: Pinger,
+    at_once_max: usize,
     mut orders: mpsc::Receiver<PingRequest>,
     mailbox: mpsc::Sender<Mail>,
     stop: CancellationToken,
@@ -57,7 +58,7 @@ pub async fn run(
             biased;
             () = stop.cancelled() => return,
             Some(_) = out.join_next() => {}
-            request = orders.recv(), if out.len() < AT_ONCE_MAX => {
+            request = orders.recv(), if out.len() < at_once_max => {
                 let Some(request) = request else { return };
                 out.spawn(make(Arc::clone(&pinger), request, mailbox.clone()));
             }
@@ -107,9 +108,6 @@ fn exchange_failed(error: &hyper::Error) -> PingError {
 
 /// The default `User-Agent` header of pings.
 const AGENT: &str = concat!("breakerd/", env!("CARGO_PKG_VERSION"));
-
-/// Most concurrent pings. With the default timeout, 2,000 dead services are pinged in half the default interval.
-const AT_ONCE_MAX: usize = 256;
 
 #[cfg(test)]
 mod tests;

@@ -166,6 +166,11 @@ impl Config {
         findings.finish(&self.file).map(|()| self)
     }
 
+    /// Whether the agent opens its gossip port: a setting names an address, a seed, a keyring or a fleet, and none says `off`.
+    pub fn gossips(&self) -> bool {
+        self.gossip.on.value && (self.gossip.is_requested() || self.fleet.is_some())
+    }
+
     /// The policy of a service, admitted or not: the breakers of an admitted service's ancestors need one.
     pub fn policy_of(&self, service: &ServiceName) -> Arc<Policy> {
         Arc::clone(&self.services.effective(service).policy)

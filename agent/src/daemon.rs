@@ -25,6 +25,7 @@ use tokio_util::sync::CancellationToken;
 use crate::checks::{self, Pinger};
 use crate::clock::Clock;
 use crate::config::Config;
+use crate::connection_limits::ConnectionLimits;
 use crate::core::switches::RuleSwitches;
 use crate::counters::Counters;
 use crate::datagram::Datagrams;
@@ -54,6 +55,7 @@ use self::upkeep::{feed_watchdog, reload_config};
 pub struct Seams<L> {
     /// Where clients connect.
     pub listener: L,
+    pub connection_limits: ConnectionLimits,
     /// `None` for a standalone agent.
     pub gossip: Option<GossipSeam>,
     /// The gossip between gateways; `None` on other hosts.
@@ -122,6 +124,7 @@ pub async fn run<L: Listener>(
 ) -> Result<(), DaemonError> {
     let Seams {
         listener,
+        connection_limits: limits,
         gossip,
         fleet,
         identity,
@@ -188,7 +191,7 @@ pub async fn run<L: Listener>(
         config: shown.clone(),
         views: views.clone(),
     };
-    let mut server = spawn_owned(server::run(listener, links));
+    let mut server = spawn_owned(server::run(listener, limits.clients, links));
     let _tuning = spawn_owned(tune(shown.clone(), mailbox.clone(), views.clone(), stop.clone()));
     let web = http::Links {
         mailbox: mailbox.clone(),
@@ -198,10 +201,18 @@ pub async fn run<L: Listener>(
         counters: counters.clone(),
         views: views.clone(),
     };
-    let mut web = spawn_owned(http::run(http, web, stop.clone()));
-    let _pinging = pinger.map(|pinger| spawn_owned(checks::run(pinger, pings, mailbox.clone(), stop.clone())));
-    let mut beside =
-        spawn_owned(proxies::run(proxies, mailbox.clone(), happened, counters.clone(), identity.uid, stop.clone()));
+    let mut web = spawn_owned(http::run(http, limits.http, web, stop.clone()));
+    let _pinging =
+        pinger.map(|pinger| spawn_owned(checks::run(pinger, limits.pings, pings, mailbox.clone(), stop.clone())));
+    let mut beside = spawn_owned(proxies::run(
+        proxies,
+        limits.agent_checks,
+        mailbox.clone(),
+        happened,
+        counters.clone(),
+        identity.uid,
+        stop.clone(),
+    ));
     let _reading = reload.map(|reload| spawn_owned(reload_config(reload, shown, mailbox.clone(), stop.clone())));
     let mut memory = JoinSet::new();
     let drained = CancellationToken::new();

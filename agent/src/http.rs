@@ -41,6 +41,7 @@ use crate::views::Views;
 
 pub use capacity::CONNECTIONS_MAX;
 
+use admission::{Admission, Allowance};
 use capacity::{ConnectionTable, Transport};
 use connections::serve;
 use context::ApiContext;
@@ -53,8 +54,6 @@ pub struct Doors {
     /// The socket beside the agent's own.
     pub socket: Option<UnixSocket>,
     pub address: Option<TcpListener>,
-    /// How many connections the limit of open files leaves for both listeners together, if it is limited.
-    pub connections_max: Option<usize>,
 }
 
 /// What it needs from the agent.
@@ -69,8 +68,8 @@ pub struct Links {
     pub views: Views,
 }
 
-/// Serves both listeners until `stop` is cancelled.
-pub async fn run(doors: Doors, links: Links, stop: CancellationToken) {
+/// Serves both listeners until `stop` is cancelled. They share `connections_max`.
+pub async fn run(doors: Doors, connections_max: usize, links: Links, stop: CancellationToken) {
     let Links { mailbox, happened, config, identity, counters, views } = links;
     let (envoy_log, logged) = mpsc::channel(1);
     let learning =
@@ -85,11 +84,13 @@ pub async fn run(doors: Doors, links: Links, stop: CancellationToken) {
         envoy_log,
         views,
     });
-    let Doors { socket, address, connections_max } = doors;
-    let table = ConnectionTable::new(connections_max.unwrap_or(usize::MAX), Arc::clone(&counters));
+    let Doors { socket, address } = doors;
+    let table = ConnectionTable::new(connections_max, Arc::clone(&counters));
+    let allowance = Allowance::of(connections_max);
     let server = |door| {
         let authenticator = Authenticator { door, config: config.clone(), identity: identity.clone() };
-        Server::new(authenticator, app.clone(), Arc::clone(&counters), stop.clone())
+        let admission = Admission::new(&allowance, Arc::clone(&counters));
+        Server::new(authenticator, admission, app.clone(), Arc::clone(&counters), stop.clone())
     };
     let by_socket = async {
         if let Some(listener) = socket {

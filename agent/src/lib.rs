@@ -11,6 +11,7 @@ pub mod checks;
 pub mod clock;
 mod commands;
 pub mod config;
+pub mod connection_limits;
 pub mod counters;
 pub mod daemon;
 pub mod datagram;

@@ -45,6 +45,7 @@ pub struct Doors {
 /// Serves proxies until told to stop. `uid` is the agent's own user.
 pub async fn run(
     doors: Doors,
+    agent_checks_max: usize,
     mailbox: mpsc::Sender<Mail>,
     happened: watch::Receiver<u64>,
     counters: Arc<Counters>,
@@ -57,7 +58,7 @@ pub async fn run(
     let Doors { agent_check, haproxy, nginx } = doors;
     let all = async {
         tokio::join!(
-            if_some(agent_check, |listener| haproxy::answer_checks(listener, proxy, driver.clone())),
+            if_some(agent_check, |listener| haproxy::answer_checks(listener, agent_checks_max, proxy, driver.clone())),
             if_some(haproxy, |door| haproxy::learn(door, proxy, driver.clone())),
             if_some(nginx, |endpoints| nginx::serve(endpoints, happened, driver.clone())),
         )

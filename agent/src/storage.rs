@@ -13,6 +13,7 @@
 
 pub mod edit;
 mod first_format;
+pub mod folder;
 pub mod incarnation;
 mod pacing;
 pub mod peers;

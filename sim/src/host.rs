@@ -26,6 +26,7 @@ use std::time::Duration;
 use breaker_agent::checks::Pinger;
 use breaker_agent::clock;
 use breaker_agent::config::Config;
+use breaker_agent::connection_limits::ConnectionLimits;
 use breaker_agent::core::switches::RuleSwitches;
 use breaker_agent::daemon::{self, GossipSeam, Persistence, Reload, Runner, Seams};
 use breaker_agent::driver::Identity;
@@ -372,6 +373,7 @@ impl Host {
         let memory =
             self.setup.disk.as_ref().map(|disk| Persistence::in_memory(disk, &identity.node, identity.born_ms));
         let seams = Seams {
+            connection_limits: ConnectionLimits::FULL,
             listener,
             gossip,
             fleet: config.fleet.as_ref().map(|_| self.fleet(agent)).transpose()?,

@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use breaker_agent::clock::Clock;
 use breaker_agent::config::Config;
+use breaker_agent::connection_limits::ConnectionLimits;
 use breaker_agent::core::switches::RuleSwitches;
 use breaker_agent::daemon::{self, Seams};
 use breaker_agent::driver::Identity;
@@ -48,6 +49,7 @@ pub(crate) fn agent(socket: PathBuf, config: Config) {
             operators: BTreeSet::new(),
         };
         let seams = Seams {
+            connection_limits: ConnectionLimits::FULL,
             fleet: None,
             listener,
             gossip: None,

@@ -9,6 +9,7 @@ use async_trait::async_trait;
 use breaker_agent::clock::Clock;
 use breaker_agent::config::Config;
 use breaker_agent::core::switches::RuleSwitches;
+use breaker_agent::connection_limits::ConnectionLimits;
 use breaker_agent::daemon::{self, GossipSeam, Persistence, Seams};
 use breaker_agent::datagram::Datagrams;
 use breaker_agent::driver::Identity;
@@ -72,6 +73,7 @@ impl Agent {
             operators: Default::default(),
         };
         let seams = Seams {
+            connection_limits: ConnectionLimits::FULL,
             fleet: None,
             listener: Connections(accepted),
             gossip: Some(gossip),

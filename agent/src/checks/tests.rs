@@ -123,7 +123,13 @@ async fn a_command_that_takes_too_long_leaves_no_process_behind() {
 async fn a_silent_service_fails_at_the_timeout() {
     let (orders, ordered) = mpsc::channel(1);
     let (mailbox, mut mail) = mpsc::channel(1);
-    tokio::spawn(run(over_the_network().unwrap(), ordered, mailbox, CancellationToken::new()));
+    tokio::spawn(run(
+        over_the_network().unwrap(),
+        crate::connection_limits::ConnectionLimits::FULL.pings,
+        ordered,
+        mailbox,
+        CancellationToken::new(),
+    ));
     let request = request(&format!("{}, timeout: 100ms", http("").await));
     orders.send(request.clone()).await.unwrap();
     let Some(Mail::Pinged { service, ended }) = mail.recv().await else { panic!("no result was reported") };

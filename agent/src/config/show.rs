@@ -183,7 +183,7 @@ impl Config {
             path.as_ref().map_or(Shown::Plain("off".to_owned()), |path| Shown::Text(path.display().to_string()))
         });
         let gossip = &self.gossip;
-        if gossip.on.value {
+        if self.gossips() {
             page.push_setting(&["gossip", "listen"], &file, &gossip.listen, ScalarSetting::shown);
             page.push_setting(&["gossip", "advertise"], &file, &gossip.advertise, optional);
             page.push_setting(&["gossip", "seeds"], &file, &gossip.seeds, Setting::shown);

@@ -33,12 +33,22 @@ pub(super) enum Class {
 /// The limits of one listener.
 pub(super) struct Admission {
     limits: [Limit; LIMITS.len()],
+    connections: Arc<Semaphore>,
     counters: Arc<Counters>,
+}
+
+/// The connections that requests with a limit may occupy, on both listeners together. Such a connection cannot be evicted,
+/// so under a low limit of open files they would otherwise leave none for decisions.
+pub(super) struct Allowance {
+    connections: Arc<Semaphore>,
+    /// Streams last, so those of one listener get only a third.
+    streams: usize,
 }
 
 /// The right to serve one request. It is held until the response is flushed.
 pub(super) struct Ticket {
     _running: OwnedSemaphorePermit,
+    _connection: OwnedSemaphorePermit,
 }
 
 struct Limit {
@@ -73,14 +83,22 @@ impl Class {
     }
 }
 
+impl Allowance {
+    pub(super) fn of(connections_max: usize) -> Self {
+        let quarter = connections_max / 4;
+        Self { connections: Arc::new(Semaphore::new(3 * quarter)), streams: quarter }
+    }
+}
+
 impl Admission {
-    pub(super) fn new(counters: Arc<Counters>) -> Self {
+    pub(super) fn new(allowance: &Allowance, counters: Arc<Counters>) -> Self {
+        let most = |class| if class == Class::EventStream { allowance.streams } else { usize::MAX };
         let limit = |(class, running, waiting)| Limit {
             class,
-            running: Arc::new(Semaphore::new(running)),
+            running: Arc::new(Semaphore::new(most(class).min(running))),
             waiting: Semaphore::new(waiting),
         };
-        Self { limits: LIMITS.map(limit), counters }
+        Self { limits: LIMITS.map(limit), connections: Arc::clone(&allowance.connections), counters }
     }
 
     /// Waits until a request of this class may run. A class without a limit needs no ticket.
@@ -89,8 +107,10 @@ impl Admission {
     /// If too many requests of the class are waiting, or the wait takes too long.
     pub(super) async fn admit(&self, class: Class) -> Result<Option<Ticket>, Problem> {
         let Some(limit) = self.limits.iter().find(|limit| limit.class == class) else { return Ok(None) };
-        if let Some(running) = limit.acquire().await {
-            return Ok(Some(Ticket { _running: running }));
+        if let Ok(connection) = Arc::clone(&self.connections).try_acquire_owned()
+            && let Some(running) = limit.acquire().await
+        {
+            return Ok(Some(Ticket { _running: running, _connection: connection }));
         }
         match class {
             Class::EventStream => self.counters.http_streams_refused.one(),
@@ -137,7 +157,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_full_class_refuses_its_own_requests_only() {
-        let admission = Admission::new(Arc::default());
+        let admission = Admission::new(&Allowance::of(crate::http::CONNECTIONS_MAX), Arc::default());
         let mut tickets = Vec::new();
         for (class, running, _) in LIMITS {
             for _ in 0..running {
@@ -151,5 +171,19 @@ mod tests {
         let counters = &admission.counters;
         let refused = [&counters.http_requests_refused, &counters.http_streams_refused, &counters.proxy_logs_dropped];
         assert_eq!(refused.map(|count| count.value()), [5, 1, 1]);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn few_connections_are_not_all_taken_by_streams_or_queries() {
+        let allowance = Allowance::of(16);
+        let listeners = [(); 2].map(|()| Admission::new(&allowance, Arc::default()));
+        let admitted = |class| {
+            let of = |admission: &Admission| {
+                Vec::from_iter((0..16).filter_map(|_| admission.admit(class).now_or_never()?.ok()))
+            };
+            listeners.iter().flat_map(of).collect::<Vec<_>>()
+        };
+        let tickets = [Class::EventStream, Class::Lookup, Class::Decision].map(admitted);
+        assert_eq!(tickets.each_ref().map(Vec::len), [8, 4, 32]);
     }
 }

@@ -82,6 +82,11 @@ impl ConnectionTable {
         Some(slot)
     }
 
+    /// Whether evicted connections, which have yet to close, hold more descriptors than the table may have.
+    pub(super) fn is_overfull(&self) -> bool {
+        self.lock().iter().map(|connections| connections.open).sum::<usize>() > self.total_max
+    }
+
     /// Evicts a connection to free its file descriptor.
     pub(super) fn free_descriptor(&self) {
         if self.lock().iter_mut().max_by_key(|connections| connections.open).is_some_and(Connections::evict) {

@@ -14,7 +14,7 @@ use futures_util::FutureExt;
 use rustix::io::Errno;
 use tokio::io::{AsyncWriteExt, ReadBuf};
 use tokio::net::{TcpListener, TcpStream};
-use tokio::task::JoinSet;
+use tokio::task::{JoinSet, yield_now};
 use tokio::time::{sleep, timeout};
 
 use super::capacity::{Activity, ConnectionTable, Slot, Transport};
@@ -42,6 +42,10 @@ pub(super) async fn serve<L: Listener>(
 ) {
     let mut connections = JoinSet::new();
     loop {
+        if table.is_overfull() {
+            // Lets the evicted connection close before the next one takes a descriptor.
+            yield_now().await;
+        }
         tokio::select! {
             biased;
             () = server.stop.cancelled() => break,

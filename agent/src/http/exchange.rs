@@ -78,11 +78,12 @@ struct Claim<'a> {
 impl Server {
     pub(super) fn new(
         authenticator: Authenticator,
+        admission: Admission,
         app: Router,
         counters: Arc<Counters>,
         stop: CancellationToken,
     ) -> Arc<Self> {
-        let (admission, turns) = (Admission::new(Arc::clone(&counters)), Semaphore::new(TURNS_MAX));
+        let turns = Semaphore::new(TURNS_MAX);
         Arc::new(Self { authenticator, admission, turns, app, counters, stop })
     }
 

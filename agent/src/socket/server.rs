@@ -22,18 +22,21 @@ use super::session::{self, ClientIdentity, Links};
 use crate::counters::Counters;
 use crate::mail::{ConnectionId, MAILBOX_MAX};
 
-/// Serves every connection that the listener hands out, until `links.shutdown` says stop.
+/// Serves every connection that the listener hands out, until `links.shutdown` says stop. Those beyond
+/// `connections_max` are refused.
 ///
 /// Then it closes the listener, lets the sessions answer what they have read for at most [`DRAIN_MAX`], and cuts off
 /// the rest.
-pub async fn run<L: Listener>(listener: L, links: Links) {
-    let mut server = Server { links, cut: CancellationToken::new(), sessions: JoinSet::new(), arrivals: 0 };
+pub async fn run<L: Listener>(listener: L, connections_max: usize, links: Links) {
+    let mut server =
+        Server { links, connections_max, cut: CancellationToken::new(), sessions: JoinSet::new(), arrivals: 0 };
     server.accept_until_shutdown(listener).await;
     server.drain().await;
 }
 
 struct Server {
     links: Links,
+    connections_max: usize,
     /// Ends the sessions that did not end by themselves.
     cut: CancellationToken,
     sessions: JoinSet<()>,
@@ -54,7 +57,7 @@ impl Server {
                     Ok((stream, uid)) => {
                         pause_until = None;
                         let reserve = uid.filter(|uid| listener.has_reserve_for(*uid)).map_or(0, |_| KEPT_FOR_ROOT);
-                        self.admit(stream, uid, CONNECTIONS_MAX + reserve);
+                        self.admit(stream, uid, self.connections_max + reserve);
                     }
                     Err(error) => {
                         self.links.counters.server_accept_errors.one();
@@ -118,8 +121,8 @@ fn notice(ended: Result<(), JoinError>, counters: &Counters) {
     }
 }
 
-/// Most concurrent connections. A host runs a few hundred calling processes with one each, and the memory per
-/// connection (a frame, a batch, a page of answers) stays tolerable at this number.
+/// Most concurrent connections, if the limit of open files allows them. A host runs a few hundred calling processes
+/// with one each, and the memory per connection (a frame, a batch, a page of answers) stays tolerable at this number.
 pub const CONNECTIONS_MAX: usize = 1_024;
 
 /// Extra connections reserved for root, so that an operator can still connect when an application leaks them.

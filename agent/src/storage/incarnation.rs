@@ -4,25 +4,22 @@
 //! number plus one and the wall clock in milliseconds. The file covers a clock that stepped back; the clock covers a
 //! lost file.
 //!
-//! A file that holds anything but a number is an error, not a fresh start. The path then probably names another
-//! program's file, and relying on the clock alone is what the file exists to prevent.
+//! A file without a plausible number is set aside, and counts as lost. If the clock is then behind the last number too,
+//! gossip raises the incarnation as soon as a peer shows that number.
 
 use std::fs::File;
 use std::io::{self, Read};
 use std::path::Path;
 
 use super::replace::{DEFAULT_MODE, replace};
+use super::store::set_aside;
 
 /// Takes the next incarnation from the file at `path` and writes it there.
 ///
 /// # Errors
-/// Any I/O error; [`io::ErrorKind::InvalidData`] unless the file holds a number below `u64::MAX`. The file is then
-/// unchanged.
+/// Any I/O error.
 pub fn next(path: &Path, wall_clock_ms: u64) -> io::Result<u64> {
-    let incarnation = match read(path)? {
-        None => wall_clock_ms.max(FIRST),
-        Some(previous) => previous.checked_add(1).ok_or_else(|| invalid(path))?.max(wall_clock_ms),
-    };
+    let incarnation = read(path)?.map_or(FIRST, |previous| previous + 1).max(wall_clock_ms);
     store(path, incarnation)?;
     Ok(incarnation)
 }
@@ -46,17 +43,16 @@ fn read(path: &Path) -> io::Result<Option<u64>> {
     let mut text = Vec::new();
     file.take(LEN_MAX + 1).read_to_end(&mut text)?;
     let number = std::str::from_utf8(&text).ok().and_then(|text| text.trim_ascii_end().parse().ok());
-    number.map(Some).ok_or_else(|| invalid(path))
+    let number = number.filter(|number| *number < INCARNATION_MAX);
+    if number.is_none() {
+        let outcome = set_aside(path, ".damaged", "expected the agent's last incarnation, one decimal number");
+        tracing::warn!("{outcome}");
+    }
+    Ok(number)
 }
 
 fn store(path: &Path, incarnation: u64) -> io::Result<()> {
     replace(path, &format!("{incarnation}\n"), DEFAULT_MODE)
-}
-
-fn invalid(path: &Path) -> io::Error {
-    let path = path.display();
-    let text = format!("{path}: expected the agent's last incarnation, one decimal number below {}", u64::MAX);
-    io::Error::new(io::ErrorKind::InvalidData, text)
 }
 
 /// The highest plausible incarnation: milliseconds until the year 10889. A higher claim under our node id is false, and

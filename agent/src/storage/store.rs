@@ -19,7 +19,8 @@ use std::time::Duration;
 
 use redb::backends::{FileBackend, InMemoryBackend};
 use redb::{
-    Database, DatabaseError, ReadableDatabase, ReadableTable, StorageBackend, TableDefinition, WriteTransaction,
+    Database, DatabaseError, ReadOnlyDatabase, ReadableDatabase, ReadableTable, StorageBackend, TableDefinition,
+    WriteTransaction,
 };
 
 use super::first_format::{self, BYTES_MAX, is_first_format};
@@ -390,6 +391,18 @@ fn open_in_place(path: &Path) -> Result<Database, DatabaseError> {
     open()
 }
 
+/// Returns whether no agent has the file open, and waits a moment for that. It does not change the file.
+pub(super) fn wait_until_closed(path: &Path) -> bool {
+    let open = || catch_unwind(|| ReadOnlyDatabase::open(path));
+    (0..LOCK_ATTEMPTS).any(|_| {
+        let is_open = matches!(open(), Ok(Err(DatabaseError::DatabaseAlreadyOpen)));
+        if is_open {
+            std::thread::sleep(LOCK_PAUSE);
+        }
+        !is_open
+    })
+}
+
 fn database(backend: impl StorageBackend) -> Result<Database, DatabaseError> {
     Database::builder().set_cache_size(CACHE_BYTES).set_check_integrity_on_open(true).create_with_backend(backend)
 }
@@ -401,8 +414,8 @@ const RECORDS: TableDefinition<'_, &str, &[u8]> = TableDefinition::new("breakerd
 const CACHE_BYTES: usize = 512 << 10;
 
 /// An agent stops within four seconds.
-const LOCK_ATTEMPTS: u32 = 80;
-const LOCK_PAUSE: Duration = Duration::from_millis(50);
+pub(super) const LOCK_ATTEMPTS: u32 = 80;
+pub(super) const LOCK_PAUSE: Duration = Duration::from_millis(50);
 
 #[cfg(test)]
 mod tests;

@@ -62,7 +62,7 @@ pub struct Counter {
 #[cfg_attr(feature = "_schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum GossipHealth {
-    /// Gossip is disabled in the configuration.
+    /// The configuration does not ask for gossip, or turns it off.
     Off,
     /// Gossip is running.
     Running,
@@ -100,7 +100,7 @@ pub struct ServiceStatus {
     pub dropped: u64,
     /// Calls in flight: outstanding permits, plus the calls without a permit that clients last reported as running.
     pub in_flight: u64,
-    /// The cluster-wide state, as this host sees it; `null` if gossip is off, or if neither this host nor a peer
+    /// The cluster-wide state, as this host sees it; `null` with `gossip: off`, or if neither this host nor a peer
     /// reports on the service.
     pub cluster: Option<ClusterStatus>,
     /// Peer reports on the service, newest first, as many as fit; empty unless requested.

@@ -31,8 +31,8 @@ pub struct Plan {
     config: String,
     flags: Vec<String>,
     folder: Arc<Folder>,
-    /// Open files it may have; `None` for as many as the tests may.
-    files_max: Option<u32>,
+    /// The arguments of `ulimit`; `None` for as many open files as the tests may have.
+    files_max: Option<String>,
     /// The host it runs on; `None` for the machine itself.
     space: Option<Space>,
     /// Its program; `None` for the one under test.
@@ -69,7 +69,12 @@ impl Plan {
 
     /// With a soft limit of open files, as a service manager or a shell would set it.
     pub fn files_max(self, files: u32) -> Self {
-        Self { files_max: Some(files), ..self }
+        Self { files_max: Some(format!("-S -n {files}")), ..self }
+    }
+
+    /// With a limit of open files that it cannot raise.
+    pub fn hard_files_max(self, files: u32) -> Self {
+        Self { files_max: Some(format!("-n {files}")), ..self }
     }
 
     /// With an environment variable.
@@ -109,11 +114,11 @@ impl Plan {
     pub fn command(&self) -> Command {
         let config = self.folder.write("config.yaml", &self.config);
         let breakerd = self.breakerd.as_ref().unwrap_or_else(|| &binaries().breakerd);
-        let mut command = match self.files_max {
+        let mut command = match &self.files_max {
             None => self.program(breakerd),
             Some(files) => {
                 let mut shell = self.program("sh".as_ref());
-                shell.args(["-c", &format!("ulimit -S -n {files} && exec \"$0\" \"$@\"")]).arg(breakerd);
+                shell.args(["-c", &format!("ulimit {files} && exec \"$0\" \"$@\"")]).arg(breakerd);
                 shell
             }
         };

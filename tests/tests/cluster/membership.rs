@@ -1,5 +1,6 @@
 //! Who sees whom: goodbyes, keys, clusters, gossip off.
 
+use std::fs;
 use std::net::SocketAddr;
 use std::path::Path;
 
@@ -10,6 +11,37 @@ use rustix::process::Signal;
 fn presence(agent: &Agent, node: &str) -> Option<Presence> {
     let members = agent.members();
     members.iter().find(|member| member.node == node).map(|member| member.presence)
+}
+
+#[test]
+fn an_agent_that_is_not_asked_to_gossip_opens_no_port_and_answers_for_its_cluster() {
+    let agent = Plan::new("alone", "gossip: {cluster: shop, seeds: []}").start();
+    let udp =
+        ["udp", "udp6"].map(|table| fs::read_to_string(format!("/proc/net/{table}")).unwrap_or_default()).concat();
+    let inodes: Vec<_> = udp.lines().filter_map(|line| line.split_whitespace().nth(9)).collect();
+    let files = fs::read_dir(format!("/proc/{}/fd", agent.pid()))
+        .unwrap()
+        .filter_map(|file| file.ok()?.path().read_link().ok());
+    let sockets: Vec<_> =
+        files.filter_map(|file| Some(file.to_str()?.strip_prefix("socket:[")?.replace(']', ""))).collect();
+    assert!(!sockets.is_empty() && !sockets.iter().any(|inode| inodes.contains(&inode.as_str())), "{sockets:?}\n{udp}");
+
+    agent.ctl(&["force-open", "payments", "--cluster"]).well();
+    assert_eq!(agent.ctl(&["check", "payments"]).code, 10);
+    assert!(agent.ctl(&["status", "--cluster"]).well().out.contains("payments"));
+    agent.ctl(&["force-close", "payments", "--cluster"]).well();
+    agent.ctl(&["run", "payments", "--", "true"]).well();
+    assert!(agent.service("payments").cluster.is_some());
+}
+
+#[test]
+fn the_banner_says_who_can_join_a_cluster_without_a_key() {
+    let folder = Folder::new();
+    for (ring, is_open) in [(None, true), (Some(keyring(&folder, "ring")), false)] {
+        let agent = member("a", ring.as_deref(), &[], "").start();
+        let log = wait_for("the whole banner", || Some(agent.log()).filter(|log| log.contains("Try:")));
+        assert_eq!(log.contains("every local user can join it and override breakers"), is_open, "{log}");
+    }
 }
 
 /// Datagrams one must have got from the other before it may be said that they do not understand each other.
@@ -87,8 +119,7 @@ fn without_a_key_agents_on_loopback_see_each_other() {
 #[test]
 fn rings_that_share_keys_see_each_other_whichever_key_seals() {
     let folder = Folder::new();
-    let [old, new] =
-        ["old", "new"].map(|name| std::fs::read_to_string(keyring(&folder, name)).expect("it was written"));
+    let [old, new] = ["old", "new"].map(|name| fs::read_to_string(keyring(&folder, name)).expect("it was written"));
     let installed = folder.write("installed", format!("{old}{new}"));
     let used = folder.write("used", format!("{new}{old}"));
     acquaintances(of("a", Some(&installed), &[]), |seed| of("b", Some(&used), &[seed]));
@@ -127,7 +158,7 @@ fn agents_with_other_keys_do_not_hear_each_other() {
     );
 
     // The same name for another secret.
-    let id = std::fs::read_to_string(&ring).expect("it was written");
+    let id = fs::read_to_string(&ring).expect("it was written");
     let id = id.split_whitespace().next().expect("a key has an id");
     let same_id = folder.write("same-id", format!("{id} {}\n", "5a".repeat(32)));
     let (first, _second) = strangers(of("a", Some(&ring), &[]), |seed| of("b", Some(&same_id), &[seed]));
@@ -181,7 +212,7 @@ fn moved_agent_rejoins_through_saved_peers_without_its_seed() {
     let mut seed = of("a", None, &[]).start();
     let [peer, mut moved] = ["b", "c"].map(|node| of(node, None, &[seed.gossip_address()]).start());
     let (file, address) = (moved.socket().with_extension("peers"), peer.gossip_address().to_string());
-    wait_for("the peer to be saved", || std::fs::read_to_string(&file).ok().filter(|text| text.contains(&address)));
+    wait_for("the peer to be saved", || fs::read_to_string(&file).ok().filter(|text| text.contains(&address)));
     seed.kill();
     moved.kill();
     moved.start_again();

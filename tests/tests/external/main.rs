@@ -9,6 +9,7 @@ mod ipv6;
 mod prometheus;
 mod proxies;
 mod python;
+mod reboot;
 mod run;
 mod simulator;
 mod tls;

@@ -1,14 +1,15 @@
 //! More clients than one: as many as the agent takes, one more, and one that does not read.
 
+use std::io::Write;
 use std::os::unix::net::UnixStream;
 use std::time::{Duration, Instant};
 
 use breaker_agent::socket::server::{CONNECTIONS_MAX, KEPT_FOR_ROOT};
-use breaker_client::wire::{Greeting, Request, WithPeers};
+use breaker_client::wire::{Greeting, Request, State, WithPeers};
 use breaker_client::{AskError, Client, Connector, Options, Standing};
 use breaker_tests::harness::{Agent, Frames, Plan, Timing, policy, wait_for};
 use breaker_tests::timed;
-use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+use rustix::process::{Resource, Rlimit, Signal, getrlimit, setrlimit};
 
 /// The soft limit of open files that most systems give a process.
 const FILES_USUAL: u32 = 1_024;
@@ -57,6 +58,41 @@ async fn connection_beyond_limit_is_refused() {
         _ => None,
     });
     assert_eq!(crowd[0].counter("server_accept_errors"), 0);
+}
+
+#[test]
+fn under_a_low_hard_limit_clients_are_refused_and_everything_else_works() {
+    make_room();
+    for files in [128, 256, FILES_USUAL] {
+        let agent = Plan::new("crowded", "").hard_files_max(files).start();
+        let mut crowd = Vec::new();
+        while let (client, Greeting::Welcome { .. }) = Frames::try_connect(&agent.socket()).expect("it answers") {
+            crowd.push(client);
+        }
+        let reserved = if rustix::process::geteuid().is_root() { KEPT_FOR_ROOT } else { 0 };
+        assert!(agent.log().contains(&format!("room for {} clients", crowd.len() - reserved)), "{}", agent.log());
+        assert!(crowd.len() > files as usize / 4, "{} of {files}", crowd.len());
+        let http = |request: &str| {
+            let mut stream = UnixStream::connect(agent.socket().with_extension("http.sock")).expect("it listens");
+            stream.write_all(request.as_bytes()).expect("a new socket has room");
+            stream
+        };
+        let stream = "GET /v1/events HTTP/1.1\r\nhost: a\r\naccept: text/event-stream\r\n\r\n";
+        let _http: Vec<_> = [stream, ""].iter().flat_map(|request| (0..200).map(|_| http(request))).collect();
+
+        assert_eq!(agent.http_socket().get("/-/healthy").send().status, 200);
+        agent.plan().folder().write("config.yaml", "drills: on");
+        agent.signal(Signal::HUP);
+        let drills = || agent.http_socket().get("/v1/config").send().json()["drills"]["value"].clone();
+        wait_for("the reload", || (drills() == "on").then_some(()));
+        crowd.pop();
+        wait_for("room for a command", || (agent.ctl(&["force-open", "payments"]).code == 0).then_some(()));
+        assert_eq!([crowd[0].counter("server_accept_errors"), crowd[0].counter("http_accept_errors")], [0, 0]);
+        let mut agent = agent;
+        agent.kill();
+        agent.start_again();
+        assert_eq!(agent.service("payments").state, State::ForcedOpen);
+    }
 }
 
 /// The agent waits 5 s for such a client; until then, and after, another one is served as if it were alone.

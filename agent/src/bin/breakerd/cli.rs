@@ -59,7 +59,7 @@ pub(crate) struct Flags {
     /// The namespace of callers that state none, such as proxies
     #[arg(long, value_name = "NAME", env = "BREAKERD_NAMESPACE")]
     namespace: Option<String>,
-    /// The address to gossip on, or off
+    /// The address to gossip on, or off [default: off without a seed, keyring or fleet]
     #[arg(long, value_name = "ADDRESS|off", env = "BREAKERD_GOSSIP_LISTEN")]
     gossip_listen: Option<String>,
     /// A peer to join the cluster through, as host:port; may be repeated

@@ -15,6 +15,7 @@ use std::time::Duration;
 
 use breaker_agent::clock::Clock;
 use breaker_agent::config::{Config, Given, GivenBy, Overrides};
+use breaker_agent::connection_limits::ConnectionLimits;
 use breaker_agent::core::switches::RuleSwitches;
 use breaker_agent::daemon::{self, GossipSeam, Seams};
 use breaker_agent::datagram::{Datagrams, Udp};
@@ -22,14 +23,15 @@ use breaker_agent::driver::Identity;
 use breaker_agent::gossip::Membership;
 use breaker_agent::http::Doors;
 use breaker_agent::page::Page;
+use breaker_agent::seal::keyring::{Keyring, Ring};
 use breaker_agent::socket::listener::{Access, UnixSocket};
 use breaker_agent::socket::path::ListenPath;
 use breaker_client::views::{ServiceView, Verdict, ViewRequest};
 use breaker_client::wire::{Event, State};
 use breaker_client::{Client, Connector, Options, Watch};
 use futures_util::StreamExt;
-use rand::TryRng;
-use rand::rngs::SysRng;
+use rand::rngs::{StdRng, SysRng};
+use rand::{SeedableRng, TryRng};
 use tokio::net::TcpListener;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, sleep_until};
@@ -64,13 +66,15 @@ async fn play(folder: &Path, lasting: Duration, dashboard: Option<SocketAddr>) -
     let stop = CancellationToken::new();
     let (mut agents, mut clients, mut readers, mut seeds) = (JoinSet::new(), Vec::new(), Vec::new(), Vec::new());
     let mut doors = Some(doors);
+    // Without a key, every local user could join these agents.
+    let keyring = Keyring::generate(&mut StdRng::try_from_rng(&mut SysRng)?);
     for number in 1..=HOSTS {
         let datagrams = Arc::new(Udp::bind(SocketAddr::from((Ipv4Addr::LOCALHOST, 0))).await?);
         let address = datagrams.local_addr()?;
         let node = format!("host-{number}");
         let socket = folder.join(format!("{node}.sock"));
         let http = Doors { address: doors.take(), ..Doors::default() };
-        let (config, seams) = agent(node, &socket, datagrams, &seeds, http)?;
+        let (config, seams) = agent(node, &socket, datagrams, &seeds, &keyring, http)?;
         agents.spawn(daemon::run(Arc::new(config), seams, stop.clone().cancelled_owned()));
         seeds.push(address);
         clients.push(Client::connect_with(Connector::path(&socket).as_service("shop"), &Options::default()));
@@ -108,6 +112,7 @@ fn agent(
     socket: &Path,
     datagrams: Arc<Udp>,
     seeds: &[SocketAddr],
+    keyring: &Keyring,
     http: Doors,
 ) -> Result<(Config, Seams<UnixSocket>), BoxError> {
     let given = |text: String| Given { text, by: GivenBy::CommandLine };
@@ -122,12 +127,13 @@ fn agent(
     let mut seed = [0; 32];
     SysRng.try_fill_bytes(&mut seed)?;
     let seams = Seams {
+        connection_limits: ConnectionLimits::FULL,
         fleet: None,
         listener: UnixSocket::bind(&ListenPath::given(socket.to_path_buf()), access)?,
         gossip: Some(GossipSeam {
             datagrams,
             advertise,
-            keys: None,
+            keys: Some(Ring::of(keyring)),
             on_incarnation: Arc::new(|_raised| {}),
             saved_peers: Default::default(),
             membership: Membership::Gossiped,

@@ -7,6 +7,7 @@
 //! agent leaves that part out, and enforces the configured policy.
 
 mod activation;
+mod banner;
 mod bind_error;
 mod http;
 mod key_files;
@@ -19,9 +20,8 @@ mod watch;
 use std::collections::BTreeSet;
 use std::error::Error;
 use std::fmt::Display;
-use std::io::{IsTerminal, Write};
-use std::net::SocketAddr;
-use std::path::{Path, PathBuf};
+use std::io::IsTerminal;
+use std::path::Path;
 use std::sync::Arc;
 
 use breaker_agent::checks;
@@ -32,10 +32,8 @@ use breaker_agent::daemon::{self, GossipSeam, Reload, Runner, Seams};
 use breaker_agent::datagram::{Datagrams, Udp};
 use breaker_agent::driver::{Identity, LogFilter};
 use breaker_agent::gossip::{self, Membership};
-use breaker_agent::http::Doors;
 use breaker_agent::page::Page;
 use breaker_agent::seal::keyring::{Exposure, Keyring, Ring};
-use breaker_agent::socket::access::who_may_connect;
 use breaker_agent::socket::accounts;
 use breaker_agent::socket::listener::{Access, FOREIGN_UID_MIN, UnixSocket};
 use breaker_agent::socket::path::ListenPath;
@@ -51,7 +49,9 @@ use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{EnvFilter, reload};
 
+use self::banner::Banner;
 use self::key_files::KeyFiles;
+use self::persistence::DataFiles;
 use crate::cli::{Cli, LogFormat};
 use crate::log::{Log, LogWriter};
 
@@ -127,7 +127,7 @@ pub(crate) fn run(
     filter: LogFilter,
 ) -> Result<(), Box<dyn Error>> {
     let (file, format, is_tolerant) = (cli.flags.config.as_deref(), cli.log_format, cli.tolerate_invalid_config);
-    open_files::raise_limit();
+    let connection_limits = open_files::connection_limits();
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let ended = runtime.block_on(async {
         let uid = rustix::process::geteuid().as_raw();
@@ -140,9 +140,10 @@ pub(crate) fn run(
             http.socket.iter_mut().chain([&mut listener]).for_each(UnixSocket::distrust_other_containers);
         }
         let proxies = optional("proxies", proxies::doors(&config.proxies), is_tolerant)?;
-        let key_files = KeyFiles::read(&config, &path);
-        let gossip = optional("gossip", bind_gossip(&config, &path).await, is_tolerant)?;
-        let fleet = optional("fleet", bind_fleet(&config, &path).await, is_tolerant)?;
+        let files = DataFiles::choose(&path, is_default_socket(&path), uid);
+        let key_files = KeyFiles::read(&config, &files);
+        let gossip = optional("gossip", bind_gossip(&config, &files).await, is_tolerant)?;
+        let fleet = optional("fleet", bind_fleet(&config, &files).await, is_tolerant)?;
         let mut seed = [0; 32];
         SysRng.try_fill_bytes(&mut seed).map_err(|error| format!("cannot get random bytes (/dev/random): {error}"))?;
         let born_ms = clock::wall_ms();
@@ -150,13 +151,14 @@ pub(crate) fn run(
             node: config.node.id.value.as_ref().map(|id| id.as_str().to_owned()).unwrap_or_default(),
             zone: config.node.zone.value.as_ref().map(|zone| zone.as_str().to_owned()),
             seed,
-            incarnation: first_incarnation(born_ms, gossip.as_ref().map(|_| path.as_path()))?,
+            // Without gossip the incarnation need not be monotonic.
+            incarnation: if gossip.is_some() { next_incarnation(&files.incarnation(), born_ms) } else { born_ms },
             born_ms,
             gossip_address: gossip.as_ref().map(|gossip| gossip.advertise),
             uid: Some(uid),
             operators,
         };
-        let memory = persistence::load(&path, &identity.node, born_ms);
+        let memory = files.load(&identity.node, born_ms);
         let stopped = systemd::notify_stopping(stop_signal()?);
         let changed_files = Arc::new(move |config: &Config| key_files.changes(config));
         let reload = Reload { read, changed_files, wanted: Arc::new(Notify::new()), runner: Runner::Blocking };
@@ -164,12 +166,24 @@ pub(crate) fn run(
         if let Some(files) = watched {
             tokio::spawn(files.watch(Arc::clone(&reload.wanted)));
         }
-        announce(&config, file, &path, gossip.as_ref().map(|gossip| gossip.advertise), &http, format, writer);
+        let state = files.path("state");
+        let (gossip_seam, fleet_seam) = (gossip.as_ref(), fleet.as_ref());
+        Banner {
+            config: &config,
+            file,
+            socket: &path,
+            state: &state,
+            gossip: gossip_seam,
+            fleet: fleet_seam,
+            http: &http,
+        }
+        .announce(format, writer);
         systemd::ready();
         daemon::run(
             Arc::new(config),
             Seams {
                 listener,
+                connection_limits,
                 gossip,
                 fleet,
                 identity,
@@ -231,10 +245,19 @@ fn listener(config: &Config, access: Access) -> Result<UnixSocket, Box<dyn Error
     }
     let locations = match &config.socket.path.value {
         Some(path) => vec![ListenPath::given(path.clone())],
-        // The command line parser has already read `BREAKERD_SOCKET`.
-        None => ListenPath::defaults(&Environment { socket: None, ..Environment::of_process() }),
+        None => default_sockets(),
     };
     Ok(UnixSocket::bind_first(&locations, access)?)
+}
+
+fn default_sockets() -> Vec<ListenPath> {
+    // The command line parser has already read `BREAKERD_SOCKET`.
+    ListenPath::defaults(&Environment { socket: None, ..Environment::of_process() })
+}
+
+/// Whether the path is one of the defaults, even if a setting names it too.
+fn is_default_socket(path: &Path) -> bool {
+    default_sockets().iter().any(|default| default.path == path)
 }
 
 /// Returns the members of `socket.operators`.
@@ -258,28 +281,28 @@ fn access(config: &Config) -> Result<Access, String> {
     })
 }
 
-async fn bind_gossip(config: &Config, socket: &Path) -> Result<Option<GossipSeam>, Box<dyn Error>> {
-    if !config.gossip.on.value {
+async fn bind_gossip(config: &Config, files: &DataFiles) -> Result<Option<GossipSeam>, Box<dyn Error>> {
+    if !config.gossips() {
         return Ok(None);
     }
     let keyring = config.gossip.keyring.value.as_deref().map(keyring).transpose()?;
-    let keys = keyring.map(|file| persistence::keys(socket, &file));
+    let keys = keyring.map(|file| files.keys(&file));
     let listen = config.gossip.listen.value;
     let datagrams = Udp::bind(listen).await.map_err(|error| {
         let error = bind_error::explain(&error, listen, "gossip.listen or --gossip-listen");
         format!("cannot gossip on {listen}: {error}, or run without gossip with --gossip-listen off")
     })?;
-    Ok(Some(seam(&config.gossip, datagrams, keys, socket, "peers")?))
+    Ok(Some(seam(&config.gossip, datagrams, keys, files, "peers")?))
 }
 
-async fn bind_fleet(config: &Config, socket: &Path) -> Result<Option<GossipSeam>, Box<dyn Error>> {
+async fn bind_fleet(config: &Config, files: &DataFiles) -> Result<Option<GossipSeam>, Box<dyn Error>> {
     let Some(FleetSettings { gossip, pool }) = &config.fleet else { return Ok(None) };
     let keys = gossip.keyring.value.as_deref().map(keyring).transpose()?.as_ref().map(Ring::of);
     let listen = gossip.listen.value;
     let datagrams = Udp::bind(listen).await.map_err(|error| {
         format!("cannot listen for gateways on {listen}: {}", bind_error::explain(&error, listen, "fleet.listen"))
     })?;
-    let seam = seam(gossip, datagrams, keys, socket, "gateways")?;
+    let seam = seam(gossip, datagrams, keys, files, "gateways")?;
     tracing::info!(pool = pool.value.as_str(), address = %seam.advertise, "this agent is a gateway");
     Ok(Some(seam))
 }
@@ -288,11 +311,11 @@ fn seam(
     settings: &GossipSettings,
     datagrams: Udp,
     keys: Option<Ring>,
-    socket: &Path,
+    files: &DataFiles,
     peers_extension: &str,
 ) -> std::io::Result<GossipSeam> {
     let advertise = settings.advertise.value.unwrap_or(datagrams.local_addr()?);
-    let path = incarnation_file(socket);
+    let path = files.incarnation();
     Ok(GossipSeam {
         datagrams: Arc::new(datagrams),
         advertise,
@@ -302,7 +325,7 @@ fn seam(
                 tracing::warn!(%error, file = %path.display(), "cannot save the raised incarnation");
             }
         }),
-        saved_peers: SavedPeers::in_file(persistence::path(socket, peers_extension)),
+        saved_peers: SavedPeers::in_file(files.path(peers_extension)),
         membership: Membership::Gossiped,
     })
 }
@@ -311,7 +334,7 @@ fn seam(
 pub(crate) fn changed_keys(config: &Config) -> Option<[String; 2]> {
     let file = Keyring::read(config.gossip.keyring.value.as_deref()?).ok()?.keyring;
     let socket = config.socket.path.value.as_deref().unwrap_or(Path::new("/run/breakerd/agent.sock"));
-    persistence::changed_keys(socket, &file)
+    persistence::changed_keys(socket, is_default_socket(socket), &file)
 }
 
 fn keyring(path: &Path) -> Result<Keyring, Box<dyn Error>> {
@@ -322,24 +345,12 @@ fn keyring(path: &Path) -> Result<Keyring, Box<dyn Error>> {
     Ok(read.keyring)
 }
 
-fn first_incarnation(clock: u64, gossiping_beside: Option<&Path>) -> Result<u64, Box<dyn Error>> {
-    // Without gossip the incarnation need not be monotonic.
-    let Some(socket) = gossiping_beside else { return Ok(clock) };
-    let path = incarnation_file(socket);
-    match incarnation::next(&path, clock) {
-        // The file probably belongs to another program, so fail rather than overwrite it.
-        Err(error) if error.kind() == std::io::ErrorKind::InvalidData => Err(error.into()),
-        Err(error) => {
-            let file = path.display();
-            tracing::warn!(%error, %file, "cannot save the incarnation; it now depends on the clock, which must not be set back");
-            Ok(clock)
-        }
-        Ok(incarnation) => Ok(incarnation),
-    }
-}
-
-fn incarnation_file(socket: &Path) -> PathBuf {
-    socket.with_extension("incarnation")
+fn next_incarnation(file: &Path, clock: u64) -> u64 {
+    incarnation::next(file, clock).unwrap_or_else(|error| {
+        let file = file.display();
+        tracing::warn!(%error, %file, "cannot save the incarnation; it now depends on the clock, which must not be set back");
+        clock
+    })
 }
 
 /// Requests a reload on each SIGHUP.
@@ -359,58 +370,6 @@ fn stop_signal() -> std::io::Result<impl Future<Output = ()>> {
             _ = interrupt.recv() => tracing::info!("SIGINT: stopping"),
         }
     })
-}
-
-/// Says where the agent can be reached and what to try next.
-fn announce(
-    config: &Config,
-    file: Option<&Path>,
-    socket: &Path,
-    gossip: Option<SocketAddr>,
-    http: &Doors,
-    format: LogFormat,
-    mut writer: LogWriter,
-) {
-    let node = config.node.id.value.as_ref().map(|id| id.as_str().to_owned()).unwrap_or_default();
-    let policy = match file {
-        None => "built-in defaults (no --config)".to_owned(),
-        Some(file) if config.is_salvaged() => {
-            format!("built-in defaults, in shadow mode ({} is invalid)", file.display())
-        }
-        Some(file) => file.display().to_string(),
-    };
-    let cluster = config.gossip.cluster.value.as_str();
-    let talk = match gossip {
-        None => "off: this agent decides alone".to_owned(),
-        Some(address) => match config.gossip.seeds.value.len() {
-            0 => format!("{address}, cluster {cluster}; no seeds, waiting for peers"),
-            1 => format!("{address}, cluster {cluster}, 1 seed"),
-            seeds => format!("{address}, cluster {cluster}, {seeds} seeds"),
-        },
-    };
-    let clients = who_may_connect(socket);
-    let address = http.address.as_ref().and_then(|listener| listener.local_addr().ok());
-    let address = address.map(|address| format!("http://{address}/"));
-    let http_socket = http.socket.as_ref().map(|socket| socket.path().display().to_string());
-    let web: Vec<String> = address.into_iter().chain(http_socket).collect();
-    let web = if web.is_empty() { "off".to_owned() } else { web.join(", ") };
-    match format {
-        LogFormat::Json => {
-            tracing::info!(socket = %socket.display(), clients, http = web, node, gossip = talk, policy, "ready");
-        }
-        LogFormat::Text => {
-            // The hint needs no `--socket` if clients find the path by themselves.
-            let is_found = matches!(config.socket.path.source, Source::Default | Source::Environment(_));
-            let named = if is_found { String::new() } else { format!(" --socket {}", socket.display()) };
-            let text = format!(
-                "breakerd {} is ready.\n  node    {node}\n  socket  {}\n  clients {clients}\n  http    {web}\n  gossip  {talk}\n  policy  {policy}\n\
-                 Try: breakerctl{named} status\n     breakerctl{named} run demo -- false\n",
-                env!("CARGO_PKG_VERSION"),
-                socket.display(),
-            );
-            text.split_inclusive('\n').for_each(|line| writer.write_all(line.as_bytes()).unwrap_or_default());
-        }
-    }
 }
 
 /// The host name, reduced to a valid node id.

@@ -1,7 +1,7 @@
 //! Gossip settings: addresses, seeds, and the checks that keep gossip on loopback unless there is a key.
 //!
-//! Gossip is on by default, on loopback: two agents on one host meet once one is the other's seed. Nothing leaves the
-//! machine until an address and a keyring are set. Port 7373 is arbitrary, but avoids those of Serf, Consul and Docker
+//! An agent gossips only if it is asked to, because every local user can join a cluster that has no key. Nothing leaves
+//! the machine until an address and a keyring are set. Port 7373 is arbitrary, but avoids those of Serf, Consul and Docker
 //! (7946, 8301).
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
@@ -20,7 +20,7 @@ use crate::core::name::HOST_NAME_MAX;
 /// How this agent gossips.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GossipSettings {
-    /// Whether gossip is enabled. If not, the other settings have no effect.
+    /// False for `off`, with which the other settings have no effect. See [`Config::gossips`](crate::config::Config::gossips).
     pub on: Sourced<bool>,
     /// The UDP address to bind.
     pub listen: Sourced<SocketAddr>,
@@ -94,6 +94,14 @@ impl GossipSettings {
         } else if !overrides.seeds.is_empty() {
             self.seeds = seeds;
         }
+    }
+
+    /// Whether an address, a seed or a keyring is named.
+    pub(crate) fn is_requested(&self) -> bool {
+        self.listen.source != Source::Default
+            || self.advertise.value.is_some()
+            || !self.seeds.value.is_empty()
+            || self.keyring.value.is_some()
     }
 
     /// Reports settings that contradict each other. `section` is where they are written.

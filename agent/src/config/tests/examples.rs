@@ -9,7 +9,9 @@ use std::time::Duration;
 
 use super::{faults, load, name, policy, policy_of};
 use crate::config::policy::layer::PATHS;
-use crate::config::{Config, Fallback, HealthCheck, Monitoring, Overrides, Ping, RequestHead, Server, UnknownServices};
+use crate::config::{
+    Config, Fallback, Given, GivenBy, HealthCheck, Monitoring, Overrides, Ping, RequestHead, Server, UnknownServices,
+};
 use crate::core::calls::spans::span;
 use crate::core::cluster::Authority;
 use crate::core::outcome::Kind;
@@ -45,6 +47,23 @@ fn the_first_document_loads_unchanged() {
         ..default
     };
     assert_eq!(*policy(&config, "payments"), expected);
+}
+
+#[test]
+fn gossip_starts_only_if_an_address_a_seed_a_keyring_or_a_fleet_is_named() {
+    let given = |text: &str| Given { text: text.to_owned(), by: GivenBy::Environment };
+    let listen = |text| Overrides { gossip_listen: Some(given(text)), ..Overrides::default() };
+    let seed = Overrides { seeds: vec![given("127.0.0.2:7373")], ..Overrides::default() };
+    let gossips = |text, overrides: &Overrides| load(text).apply(overrides).unwrap().gossips();
+    for text in ["", EXAMPLE, "gossip: {}", "gossip: {seeds: [], cluster: shop, interval: 1s}", "fleet: {}"] {
+        assert!(!load(text).gossips(), "{text}");
+        assert!(gossips(text, &seed) && gossips(text, &listen("127.0.0.1:7373")), "{text}");
+    }
+    for text in ["listen: '127.0.0.1:7373'", "advertise: '127.0.0.2:1'", "seeds: ['a:1']", "keyring: /keys"] {
+        let config = load(&format!("gossip: {{{text}}}"));
+        assert!(config.gossips() && !config.apply(&listen("off")).unwrap().gossips(), "{text}");
+    }
+    assert!(load("fleet: {pool: eu}").gossips() && !gossips("gossip: off", &seed));
 }
 
 #[test]

@@ -78,7 +78,7 @@ impl Queries<'_> {
             None => ServiceStatus::uncalled(name.to_string()),
         };
         status.in_flight = status.in_flight.saturating_add(self.in_flight.of(name));
-        if self.engine.members.health() == GossipHealth::Off {
+        if self.engine.members.health() == GossipHealth::Off && !self.engine.config.gossip.on.value {
             return status;
         }
         let Some(seen) = self.engine.registry.cluster_view(now, name.as_str()) else { return status };

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
-use tokio::task::{AbortHandle, JoinError, JoinSet};
+use tokio::task::{AbortHandle, JoinError, JoinSet, yield_now};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use super::line::line;
@@ -22,8 +22,8 @@ use crate::core::policy::Rate;
 use crate::core::proxy::ProxyId;
 use crate::proxies::driver_handle::{DriverHandle, Stopped};
 
-/// Answers agent checks until it is dropped.
-pub(crate) async fn answer_checks(listener: TcpListener, proxy: ProxyId, driver: DriverHandle) {
+/// Answers agent checks, up to `checks_max` at a time, until it is dropped.
+pub(crate) async fn answer_checks(listener: TcpListener, checks_max: usize, proxy: ProxyId, driver: DriverHandle) {
     let responder = Arc::new(Responder { proxy, driver, weights: Mutex::default(), complained: Mutex::default() });
     let mut checks = JoinSet::new();
     // The latest connections, oldest first. All earlier ones are closed.
@@ -39,7 +39,7 @@ pub(crate) async fn answer_checks(listener: TcpListener, proxy: ProxyId, driver:
             accepted = listener.accept() => match accepted {
                 Ok((stream, _from)) => {
                     latest.push_back((Instant::now(), checks.spawn(Arc::clone(&responder).converse(stream))));
-                    if latest.len() > CHECKS_MAX && let Some((accepted, oldest)) = latest.pop_front() {
+                    if latest.len() > checks_max && let Some((accepted, oldest)) = latest.pop_front() {
                         responder.evict(accepted, &oldest).await;
                     }
                 }
@@ -129,6 +129,8 @@ impl Responder {
         if !check.is_finished() {
             check.abort();
             self.driver.counters.haproxy_unanswered.one();
+            // Lets it close before the next connection takes a descriptor.
+            yield_now().await;
         }
     }
 
@@ -182,9 +184,6 @@ const PAUSE_MAX: Duration = Duration::from_millis(100);
 
 /// How long a check may take in all: HAProxy's default interval, when it asks again.
 const CHECK_MAX: Duration = Duration::from_secs(2);
-
-/// Most checks at a time. Each takes well under a millisecond, so that more are waiting only behind connections that say nothing.
-const CHECKS_MAX: usize = 256;
 
 /// How long a connection is safe from eviction.
 const GRACE: Duration = Duration::from_millis(50);

@@ -49,7 +49,7 @@ struct Running {
 
 fn start(links: Links) -> Running {
     let (arrivals, listener) = mpsc::unbounded_channel();
-    let server = tokio::spawn(run(Arrivals(listener), links.clone()));
+    let server = tokio::spawn(run(Arrivals(listener), CONNECTIONS_MAX, links.clone()));
     Running { links, arrivals, server }
 }
 
@@ -266,7 +266,7 @@ async fn a_well_formed_client_is_answered_throughout_ten_thousand_malformed_ones
     let path = directory.path().join("agent.sock");
     let socket =
         UnixSocket::bind(&ListenPath::given(path.clone()), Access { mode: 0o600, owner: None, group: None }).unwrap();
-    let server = tokio::spawn(run(socket, links.clone()));
+    let server = tokio::spawn(run(socket, CONNECTIONS_MAX, links.clone()));
     let mut client = Client::welcome(tokio::net::UnixStream::connect(&path).await.unwrap()).await;
 
     let mut welcomed = 1;

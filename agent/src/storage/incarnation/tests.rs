@@ -1,4 +1,4 @@
-//! The number only rises, whatever the clock does, and a file that is something else is left alone.
+//! The number only rises, whatever the clock does, and a file that is something else is set aside.
 
 use std::fs;
 
@@ -38,18 +38,18 @@ fn a_raised_one_is_kept_and_never_lowered() {
 }
 
 #[test]
-fn a_file_that_is_something_else_is_refused_and_left_as_it_was() {
-    let file = unused_path();
-    let longest = format!("{}\r\n", u64::MAX - 1);
-    for (content, ok) in [("", false), ("-1", false), ("12x", false), ("7\n", true), (longest.as_str(), true)] {
+fn a_file_without_a_plausible_number_is_set_aside_and_counts_as_lost() {
+    let folder = tempfile::tempdir().unwrap();
+    let file = folder.path().join("a");
+    fs::write(&file, "7\r\n").unwrap();
+    assert_eq!(next(&file, 5).unwrap(), 8);
+    let (highest, longest) = (format!("{}\n", u64::MAX), "7".repeat(1_000));
+    for content in ["", "\n", "\0\0\0\0", "-1", "12x", &INCARNATION_MAX.to_string(), &highest, &longest] {
         fs::write(&file, content).unwrap();
-        assert_eq!(next(&file, 0).is_ok(), ok, "{content:?}");
-    }
-    for content in [format!("{}\n", u64::MAX), format!(" {longest}"), "7".repeat(1_000)] {
-        fs::write(&file, &content).unwrap();
-        let error = next(&file, 0).unwrap_err();
-        assert_eq!(error.kind(), io::ErrorKind::InvalidData);
-        assert!(error.to_string().contains("expected the agent's last incarnation"), "{error}");
-        assert_eq!(fs::read_to_string(&file).unwrap(), content);
+        assert_eq!(next(&file, 5).unwrap(), 5, "{content:?}");
+        assert_eq!(fs::read_to_string(folder.path().join("a.damaged")).unwrap(), content);
+        fs::write(&file, content).unwrap();
+        raise(&file, 9).unwrap();
+        assert_eq!(next(&file, 5).unwrap(), 10, "{content:?}");
     }
 }

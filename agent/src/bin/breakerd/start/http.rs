@@ -52,7 +52,7 @@ pub(super) fn doors(
             format!("cannot listen for HTTP on {address}: {error}")
         })?),
     };
-    Ok(Doors { socket, address, connections_max: super::open_files::left_for_http() })
+    Ok(Doors { socket, address })
 }
 
 /// Listens with a backlog that holds a burst of connections. The default of 128 would drop the rest for a second.

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use breaker_agent::config::{Config, GossipSettings};
 use breaker_agent::seal::keyring::{Keyring, Ring};
 
-use super::persistence;
+use super::persistence::DataFiles;
 
 /// The keyrings that the agent has started with.
 pub(super) struct KeyFiles(Vec<KeyFile>);
@@ -20,12 +20,12 @@ struct KeyFile {
 }
 
 impl KeyFiles {
-    pub(super) fn read(config: &Config, socket: &Path) -> Self {
+    pub(super) fn read(config: &Config, files: &DataFiles) -> Self {
         let file = |(setting, path): (&'static str, &Path)| KeyFile {
             setting,
             path: path.to_owned(),
             keyring: Keyring::read(path).ok().map(|file| file.keyring),
-            changes: (setting == GOSSIP).then(|| persistence::path(socket, "keys")),
+            changes: (setting == GOSSIP).then(|| files.path("keys")),
         };
         Self(keyrings(config).map(file).collect())
     }

@@ -45,7 +45,7 @@ async fn port() -> std::net::SocketAddr {
 async fn serve(driver: DriverHandle) -> std::net::SocketAddr {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
-    tokio::spawn(answer_checks(listener, ProxyId { kind: ProxyKind::HaProxy, uid: Some(0) }, driver));
+    tokio::spawn(answer_checks(listener, CHECKS_MAX, ProxyId { kind: ProxyKind::HaProxy, uid: Some(0) }, driver));
     address
 }
 
@@ -123,3 +123,5 @@ async fn silent_connections_hold_nobody_up_for_long() {
     assert_eq!(ask(port, b"checkout\n").await, "up 100%\n");
     assert!(began.elapsed() < SILENCE_MAX / 2, "{:?}", began.elapsed());
 }
+
+const CHECKS_MAX: usize = crate::connection_limits::ConnectionLimits::FULL.agent_checks;
