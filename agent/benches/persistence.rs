@@ -26,7 +26,10 @@ fn main() {
         return;
     }
     let agent = Agent::start();
-    while !agent.directory.path().join("agent.state.v1").exists() {
+    // The first save replaces the file of format 1.
+    while std::fs::read(agent.directory.path().join("agent.state"))
+        .is_ok_and(|file| file.starts_with(b"breakerd-state 1"))
+    {
         sleep(Duration::from_millis(100));
     }
     println!("{:<34} {:>10} {:>10} {:>9} {:>11} {:>9}", "", "99.9 %", "slowest", "/ quiet", "written", "peak");

@@ -24,7 +24,7 @@ use tokio::sync::{mpsc, oneshot};
 
 use crate::config::{Config, HealthCheck, Listing, Update};
 use crate::core::checks::{Mark, Pings};
-use crate::core::cluster::overrides::{ClusterOverride, Replication, Subject};
+use crate::core::cluster::overrides::Replication;
 use crate::core::cluster::peers::Channel;
 use crate::core::digest::{Alert, FailureDigest, HostStatus, PeerReport};
 use crate::core::drill::DrillStatus;
@@ -256,8 +256,6 @@ pub enum GossipNews {
         incarnation: u64,
         status: HostStatus,
     },
-    /// A cluster-wide override that `relay` publishes for agents without the register.
-    Override { relay: HostId, cluster_override: Box<ClusterOverride> },
     /// A message from a peer's override register.
     Replication { from: SocketAddr, message: Box<Replication> },
     /// A peer's question for a cluster view, or its answer.
@@ -305,8 +303,6 @@ pub struct Published {
     pub host: HostStatus,
     /// `None` until the driver has published for the first time.
     pub agent: Option<AgentInfo>,
-    /// The cluster-wide overrides that it publishes for agents without the register.
-    pub overrides: BTreeMap<Subject, ClusterOverride>,
     /// The settings that should match on all hosts, as text.
     pub settings: Arc<str>,
     /// Its ping results for unhealthy services.

@@ -134,7 +134,7 @@ impl Seal {
         Self {
             keyring,
             boot: BootId::draw(rng),
-            counter: header::SMALL_PARTS,
+            counter: header::FIRST_COUNTER,
             message: 0,
             senders: BTreeMap::new(),
             strangers: BTreeMap::new(),
@@ -227,6 +227,10 @@ impl Seal {
             self.refuse(from, Refusal::NotUnderstood, now);
             return self.refused(|c| &c.seal_malformed);
         };
+        if header.counter < header::FIRST_COUNTER {
+            self.refuse(from, Refusal::TooOld, now);
+            return self.refused(|c| &c.seal_malformed);
+        }
         if header.sender == self.boot {
             return self.refused(|c| &c.seal_replayed);
         }
@@ -311,7 +315,7 @@ impl Seal {
                 self.greeted(header, answers, now, rng)
             }
             Ok(Body::Part { plane, part_number, bytes }) => {
-                match self.partials.add(header.sender, header.part_size(), part_number, bytes, now) {
+                match self.partials.add(header.sender, part_number, bytes, now) {
                     Rejoined::Malformed => self.refused(|c| &c.seal_malformed),
                     Rejoined::Waiting => self.refused(|c| &c.seal_accepted),
                     Rejoined::Whole(message) => {
@@ -344,7 +348,7 @@ impl Seal {
 
     fn seal_parts(&mut self, plane: Plane, to: SocketAddr, message: &[u8], rng: &mut impl CryptoRng) -> Vec<Outgoing> {
         let receiver = self.contacts.at(to);
-        let parts = parts::split(message, self.contacts.part_size(to));
+        let parts = parts::split(message);
         let number = self.message.wrapping_add(1);
         self.message = number;
         let count = u8::try_from(parts.len()).expect("invariant: MESSAGE_MAX is at most 64 parts");
@@ -393,7 +397,7 @@ impl Seal {
 /// Bytes added to a message that fits in one datagram.
 pub const OVERHEAD: usize = envelope::OVERHEAD + header::PART_HEADER_LEN;
 
-/// Longest datagram in bytes. Only those to and from earlier releases exceed 1,200.
+/// Longest datagram in bytes.
 pub const DATAGRAM_MAX: usize = OVERHEAD + header::PART_MAX;
 
 /// Most replay windows: four boots for each of 500 hosts, 330 KB. An overflow costs each peer one extra round trip.

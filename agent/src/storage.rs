@@ -19,7 +19,6 @@ mod pacing;
 pub mod peers;
 mod records;
 pub mod replace;
-mod rollback;
 pub mod saved;
 mod store;
 

@@ -11,7 +11,7 @@ use std::time::Duration;
 use breaker_agent::config::Config;
 use breaker_agent::core::cluster::peers::Channel;
 use breaker_agent::core::digest::{Liveness, PeerReport};
-use breaker_agent::core::members::{MemberView, PeerAgent};
+use breaker_agent::core::members::MemberView;
 use breaker_agent::core::name::{HostId, ServiceName};
 use breaker_agent::core::switches::RuleSwitches;
 use breaker_agent::core::time::MonoTime;
@@ -212,7 +212,7 @@ fn peer(number: usize) -> MemberView {
         liveness: Liveness::Live,
         last_contact: Duration::ZERO,
         digests: 0,
-        agent: PeerAgent::Unknown,
+        agent: None,
     }
 }
 

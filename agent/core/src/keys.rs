@@ -107,7 +107,7 @@ impl Rotation {
 
     /// The members and the lost hosts, except those that were replaced.
     pub fn holders<'a>(&'a self, peers: &'a [MemberView]) -> impl Iterator<Item = Holder<'a>> {
-        let is_unsaved = |peer: &MemberView| peer.agent.info().is_some_and(|info| info.is_unsaved);
+        let is_unsaved = |peer: &MemberView| peer.agent.as_ref().is_some_and(|info| info.is_unsaved);
         let members = peers.iter().map(move |peer| (&peer.node, peer.liveness, is_unsaved(peer)));
         let holders = members.chain(self.lost.keys().map(|node| (node, Liveness::Silent, false)));
         let holders = holders.filter(|(node, ..)| !self.replaced.contains(node));

@@ -25,18 +25,8 @@ pub struct MemberView {
     pub last_contact: Duration,
     /// How many failure digests it publishes.
     pub digests: usize,
-    pub agent: PeerAgent,
-}
-
-/// What is known about a peer's agent.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub enum PeerAgent {
-    /// None of its values has arrived, or membership is static.
-    #[default]
-    Unknown,
-    /// It is of a release without the override register.
-    Legacy,
-    Current(AgentInfo),
+    /// `None` until its values have arrived, and if membership is static.
+    pub agent: Option<AgentInfo>,
 }
 
 /// What an agent publishes about itself, as opposed to its services.
@@ -51,24 +41,14 @@ pub struct AgentInfo {
     pub is_unsaved: bool,
     /// Whether it links its pool with others.
     pub is_gateway: bool,
-    pub reads_tagged_reports: bool,
-    /// Whether it has any [`missing`] hosts. `None` for earlier releases, which do not report this.
-    pub misses_hosts: Option<bool>,
+    /// Whether it has any [`missing`] hosts.
+    pub misses_hosts: bool,
     /// Whether it lists a silent or stopped host that has no replacement.
     pub awaits_hosts: bool,
     /// How many hosts it expects once the replacements in progress have ended. A forming cluster has no size yet.
     pub cluster_size: Option<usize>,
     /// By how many seconds its wall clock is ahead of the cluster time. Zero within the tolerance.
     pub clock_skew_s: i64,
-}
-
-impl PeerAgent {
-    pub fn info(&self) -> Option<&AgentInfo> {
-        match self {
-            Self::Current(info) => Some(info),
-            Self::Unknown | Self::Legacy => None,
-        }
-    }
 }
 
 impl MemberView {
@@ -81,17 +61,17 @@ impl MemberView {
         self.liveness == Liveness::Live
     }
 
-    /// Whether it is live and has the override register.
+    /// Whether it is live, and the checksum of its override register is known.
     pub fn is_replica(&self) -> bool {
-        self.is_live() && self.agent.info().is_some()
+        self.is_live() && self.agent.is_some()
     }
 
     pub fn is_gateway(&self) -> bool {
-        self.agent.info().is_some_and(|info| info.is_gateway)
+        self.agent.as_ref().is_some_and(|info| info.is_gateway)
     }
 
     fn misses_hosts(&self) -> Option<bool> {
-        self.agent.info()?.misses_hosts
+        self.agent.as_ref().map(|info| info.misses_hosts)
     }
 
     /// The part that the registry needs.

@@ -145,11 +145,6 @@ pub fn for_peers(name: &str) -> Cow<'_, str> {
     if name.contains(SEPARATOR) { name.replacen(SEPARATOR, PEER_SEPARATOR, 1).into() } else { name.into() }
 }
 
-/// Whether a name has a namespace and is in the form that is sent to peers.
-pub fn is_for_peers(name: &str) -> bool {
-    name.contains(PEER_SEPARATOR)
-}
-
 pub fn top_of(path: &str) -> &str {
     path.split_once('/').map_or(path, |(top, _)| top)
 }

@@ -28,9 +28,6 @@ impl Driver {
             // Only the gateways' cluster carries these.
             GossipNews::Pool(_) => {}
             GossipNews::Outages { from, outages } => self.receive_outages(now, Some(from), outages),
-            GossipNews::Override { relay, cluster_override } => {
-                self.receive_legacy_override(now, &relay, *cluster_override);
-            }
             GossipNews::Replication { from, message } => self.receive_replication(now, from, *message),
             GossipNews::HostReport { from, message } => self.receive_report(now, from, *message),
             GossipNews::Copies { from, message } => self.receive_copies(now, from, message),

@@ -9,7 +9,6 @@ use std::time::Duration;
 use super::Driver;
 use crate::config::Drills;
 use crate::core::calls::spans::span;
-use crate::core::cluster::overrides::{ClusterOverride, Subject};
 use crate::core::members::AgentInfo;
 use crate::core::name::HostId;
 use crate::core::time::MonoTime;
@@ -37,7 +36,6 @@ impl Driver {
             .collect();
         let live: Vec<HostId> = self.engine.registry.peers().live().cloned().collect();
         let me = self.engine.me();
-        let overrides = self.overrides.to_publish(now, &me, self.engine.members.peers());
         let agent = Some(self.agent_info(now));
         let keys = self.keys.as_mut().map(|keys| keys.published(now, &me, &live, self.engine.members.peers()));
         let host = self.engine.registry.cluster().status();
@@ -54,7 +52,6 @@ impl Driver {
             digests,
             host,
             agent,
-            overrides,
             settings,
             pings,
             checks,
@@ -87,8 +84,7 @@ impl Driver {
             allows_drills: self.engine.config.drills.value != Drills::Off,
             is_unsaved: self.saving.has_failed(),
             is_gateway: self.gateway.is_some(),
-            reads_tagged_reports: true,
-            misses_hosts: Some(members.missing().any(now)),
+            misses_hosts: members.missing().any(now),
             awaits_hosts: members.missing().awaits(members.peers()),
             cluster_size: members.missing().cluster_size(now),
             clock_skew_s: self.clock_skew_s(now),
@@ -106,15 +102,8 @@ impl Driver {
 /// Whether `after` differs from `before` only in higher ages and in sequence numbers.
 pub(super) fn is_equivalent(before: &Published, after: &Published) -> bool {
     let (earlier, later) = (&before.digests, &after.digests);
-    let overrides = |published: &Published| -> Vec<(Subject, u64, HostId)> {
-        let of = |cluster_override: &ClusterOverride| {
-            (cluster_override.subject(), cluster_override.number, cluster_override.host.clone())
-        };
-        published.overrides.values().map(of).collect()
-    };
     before.host == after.host
         && before.agent == after.agent
-        && overrides(before) == overrides(after)
         && before.settings == after.settings
         && before.keys == after.keys
         && before.pings == after.pings

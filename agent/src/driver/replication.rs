@@ -72,14 +72,6 @@ impl Driver {
         }
     }
 
-    /// Merges an override from the state plane.
-    pub(super) fn receive_legacy_override(&mut self, now: MonoTime, relay: &HostId, cluster_override: ClusterOverride) {
-        let (cluster_ms, members) = (self.cluster_ms(now), self.engine.members.peers());
-        if self.overrides.receive_published(now, cluster_ms, members, relay, cluster_override) {
-            self.register_changed(now);
-        }
-    }
-
     /// By how many seconds this host's wall clock is ahead of the cluster time.
     pub(super) fn clock_skew_s(&self, now: MonoTime) -> i64 {
         self.engine.unix_ms(now).wrapping_sub(self.cluster_ms(now)).cast_signed() / 1_000
@@ -87,7 +79,7 @@ impl Driver {
 
     /// A notice about this host's clock, or else about the peer whose clock is furthest off.
     pub(super) fn clock_notice(&self, now: MonoTime) -> Option<Reason> {
-        let peers = self.replicas().filter_map(|peer| Some((peer.node.as_str(), peer.agent.info()?.clock_skew_s)));
+        let peers = self.replicas().filter_map(|peer| Some((peer.node.as_str(), peer.agent.as_ref()?.clock_skew_s)));
         let skewed: Vec<(&str, i64)> =
             peers.chain([("this host", self.clock_skew_s(now))]).filter(|(_, skew)| *skew != 0).collect();
         let (host, skew_s) = skewed.iter().max_by_key(|(host, skew)| (*host == "this host", skew.unsigned_abs()))?;

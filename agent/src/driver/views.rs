@@ -15,7 +15,7 @@ use tokio::sync::oneshot;
 pub(super) use self::copies::Copying;
 use super::Driver;
 use super::convert::member_list::full_name;
-use crate::core::members::{MemberView, PeerAgent};
+use crate::core::members::MemberView;
 use crate::core::name::ServiceName;
 use crate::core::time::{Moment, MonoTime};
 use crate::encoding::{millis, millis_up};
@@ -102,7 +102,7 @@ impl Driver {
             zone: member.zone.as_deref().map(str::to_owned),
             presence: if member.is_live() { Presence::Live } else { Presence::Silent },
             last_contact: (!member.is_live()).then(|| self.engine.members.last_contact(now, member)),
-            address: member.is_live().then(|| ReportPeer { address: member.address, format: format(&member.agent) }),
+            address: member.is_live().then(|| ReportPeer { address: member.address, format: ReportFormat::Tagged }),
         };
         let peers = self.engine.members.expected(now);
         Roster { hosts: std::iter::once(myself).chain(peers.map(peer)).collect(), unix_ms: self.clock(now).unix_ms }
@@ -113,15 +113,6 @@ impl Driver {
         let now = MonoTime::from_millis(millis_up(now.since(MonoTime::START)));
         let unix_ms = self.engine.unix_ms(now).saturating_add_signed(self.clock_skew_s(now).saturating_mul(-1_000));
         ReportClock { now, unix_ms }
-    }
-}
-
-/// The newest format that a peer is expected to read.
-fn format(agent: &PeerAgent) -> ReportFormat {
-    match agent {
-        PeerAgent::Current(info) if info.reads_tagged_reports => ReportFormat::Tagged,
-        PeerAgent::Current(_) | PeerAgent::Unknown => ReportFormat::Positional,
-        PeerAgent::Legacy => ReportFormat::Incidents,
     }
 }
 

@@ -157,9 +157,6 @@ impl PeerTable {
                 (PeerChange::Keys, peer) => peer
                     .and_then(|peer| peer.keys.clone())
                     .map(|status| GossipNews::Keys { host: node.clone(), status }),
-                (PeerChange::ClusterOverride(subject), peer) => {
-                    peer.and_then(|peer| peer.overridden(node, subject, now))
-                }
                 (PeerChange::Pings(service), peer) => Some(GossipNews::Pings {
                     host: node.clone(),
                     service: service.clone(),
@@ -197,14 +194,14 @@ impl PeerTable {
         None
     }
 
-    /// Whether a pending change is urgent: a host that just entered a cluster trip, an override, keys or a drill.
+    /// Whether a pending change is urgent: a host that just entered a cluster trip, keys or a drill.
     pub(super) fn has_urgent_change(&self, now: MonoTime) -> bool {
         self.changed.iter().any(|(node, change)| match (change, self.peers.get(node)) {
             (PeerChange::Digest(service), Some(peer)) => {
                 let said = peer.digests.get(service).and_then(|newest| newest.pending.as_ref());
                 said.is_some_and(|said| is_entry(&said.digest, said.age(now)))
             }
-            (PeerChange::ClusterOverride(_) | PeerChange::Keys | PeerChange::Drill, _) => true,
+            (PeerChange::Keys | PeerChange::Drill, _) => true,
             _ => false,
         })
     }
@@ -213,12 +210,8 @@ impl PeerTable {
     pub(super) fn mark_delivered(&mut self) {
         let Some((node, change)) = self.changed.pop_first() else { return };
         let Some(peer) = self.peers.get_mut(&node) else { return };
-        match change {
-            PeerChange::ClusterOverride(subject) => drop(peer.overrides.remove(&subject)),
-            PeerChange::Digest(service) => {
-                drop(peer.digests.get_mut(&service).and_then(|newest| newest.pending.take()));
-            }
-            _ => {}
+        if let PeerChange::Digest(service) = change {
+            drop(peer.digests.get_mut(&service).and_then(|newest| newest.pending.take()));
         }
     }
 

@@ -1,15 +1,14 @@
 //! Schedules writes to the state plane: at most four a second, the most important first.
 //!
 //! Every write reaches every host, so two hundred failing services must not be written at once, nor counts on every
-//! call. The agent's own condition, overrides, keys and drills go first, then urgent changes of the host's status, and pings. Failure digests
-//! follow that are withdrawn, new or in another state; then new counts, one a second, the stalest first. Otherwise the
+//! call. The agent's own condition, keys and drills go first, then urgent changes of the host's status, and pings. Failure
+//! digests follow that are withdrawn, new or in another state; then new counts, one a second, the stalest first. Otherwise the
 //! host's status is written twice a minute, and more often just after a start.
 //!
 //! This module does no I/O: `now` is an argument.
 
 mod each;
 mod host;
-mod overrides;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -19,13 +18,11 @@ use breaker_client::wire::{ProxyKind, ProxyState};
 
 use self::each::TrackedMap;
 use self::host::{HostWriting, Need};
-use self::overrides::OverrideWriting;
 use super::wire::host_status::RoundedStatus;
 use super::wire::pings::lists;
 use crate::core::breaker::state::StateKind;
 use crate::core::calls::spans::Spans;
 use crate::core::checks::Pings;
-use crate::core::cluster::overrides::{ClusterOverride, Subject};
 use crate::core::digest::{FailureDigest, Flags, Participation, Phase};
 use crate::core::drill::DrillStatus;
 use crate::core::fleet::RegionReport;
@@ -46,7 +43,6 @@ pub(super) struct Publisher {
     agent: TrackedValue<AgentInfo>,
     /// When `agent` was last written.
     agent_at: Option<MonoTime>,
-    overrides: OverrideWriting,
     settings: TrackedValue<Arc<str>>,
     keys: TrackedValue<KeyringStatus>,
     pings: TrackedMap<ServiceName, Pings>,
@@ -81,13 +77,6 @@ pub(super) enum Write {
     Delete(ServiceName),
     Agent(AgentInfo),
     Host(RoundedStatus),
-    /// A cluster-wide override, and its age.
-    ClusterOverride {
-        cluster_override: ClusterOverride,
-        held: Duration,
-    },
-    /// Stops relaying an override.
-    DropOverride(Subject),
     Keys(KeyringStatus),
     /// The settings that should be the same on all hosts.
     Settings(Arc<str>),
@@ -104,12 +93,12 @@ pub(super) enum Write {
 }
 
 impl Write {
-    /// Whether peers should get it before the next turn: entry into a cluster trip, an override, keys or a drill.
+    /// Whether peers should get it before the next turn: entry into a cluster trip, keys or a drill.
     pub(super) fn is_urgent(&self) -> bool {
         match self {
             Self::Digest { digest, held } => is_entry(digest, *held),
-            Self::ClusterOverride { .. } | Self::Keys(_) | Self::Drill(_) => true,
-            Self::Agent(_) | Self::Delete(_) | Self::Host(_) | Self::DropOverride(_) | Self::Settings(_) => false,
+            Self::Keys(_) | Self::Drill(_) => true,
+            Self::Agent(_) | Self::Delete(_) | Self::Host(_) | Self::Settings(_) => false,
             Self::Pings(..) | Self::Checks(..) | Self::Proxies(_) | Self::Waits(_) | Self::Pool(_) => false,
             Self::Claims(_) => false,
         }
@@ -155,7 +144,6 @@ impl Publisher {
     pub(super) fn want(&mut self, published: &Published, now: MonoTime) -> usize {
         self.host.want(RoundedStatus::of(&published.host));
         self.agent.wanted.clone_from(&published.agent);
-        self.overrides.want(&published.overrides, now);
         self.settings.wanted = Some(Arc::clone(&published.settings)).filter(|settings| !settings.is_empty());
         self.pings.wanted.clone_from(&published.pings);
         self.checks.wanted = lists(&published.checks).into_iter().enumerate().collect();
@@ -189,7 +177,6 @@ impl Publisher {
         }
         let write = self
             .next_agent(now)
-            .or_else(|| self.overrides.next(now))
             .or_else(|| self.keys.next().map(Write::Keys))
             .or_else(|| self.drill.next().map(Write::Drill))
             .or_else(|| self.pool.next().map(Write::Pool))
@@ -216,7 +203,6 @@ impl Publisher {
         self.written.clear();
         self.host.restart(now);
         (self.agent.written, self.agent_at) = (None, None);
-        self.overrides.restart();
         self.settings.written = None;
         self.keys.written = None;
         self.pings.restart();

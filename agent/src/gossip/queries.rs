@@ -25,10 +25,7 @@ use super::wire::overrides::WireReplication;
 use super::wire::report_names;
 use super::wire::reports::{from_tagged, to_tagged};
 use super::wire::shares::WireShares;
-use crate::history::host_report::{
-    Cursor, HostHistory, Question, ReportFormat, ReportMessage, ReportPage, ReportPeer, Scope,
-};
-use crate::history::incidents::HostIncident;
+use crate::history::host_report::{Cursor, HostHistory, Question, ReportFormat, ReportMessage, ReportPeer, Scope};
 use crate::mail::{GossipNews, Mail, ToPeers};
 use crate::seal::{Plane, SealedTransport};
 
@@ -67,7 +64,7 @@ enum QueryMessage {
     TaggedReport(Vec<u8>),
     Copies(Vec<u8>),
     Instances(WireInstances),
-    /// Repeats the evidence of a host that sees a queue. Agents of 0.2.2 read only the first message.
+    /// Repeats the evidence of a host that sees a queue.
     QueuedInstances(WireInstances),
     Faults(WireFaults),
     LatestCalls(WireLatestCalls),
@@ -85,9 +82,7 @@ impl QueryTask {
                 Some(inbound) = self.inbox.recv() => self.receive(&inbound),
                 Some(outgoing) = questions.recv() => match outgoing {
                     ToPeers::Replication { to, message } => {
-                        for form in WireReplication::forms(*message) {
-                            self.send(&to, &QueryMessage::Replication(form)).await;
-                        }
+                        self.send(&to, &QueryMessage::Replication(WireReplication::of(*message))).await;
                     }
                     ToPeers::Pool { to, report } => self.send(&to, &QueryMessage::Pool(WirePool::of(&report))).await,
                     ToPeers::Outages { to, outages } => {
@@ -146,12 +141,8 @@ impl QueryMessage {
     fn of_report(format: ReportFormat, message: ReportMessage) -> Option<Self> {
         Some(match (format, message) {
             (ReportFormat::Tagged, message) => Self::TaggedReport(to_tagged(message)),
+            (_, ReportMessage::Question { .. }) => return None,
             (ReportFormat::Positional, message) => Self::Report(Box::new(message)),
-            (_, ReportMessage::Question { number, question }) => match (format, question.scope) {
-                (ReportFormat::Figures, Scope::History { service, .. }) => Self::History { number, service },
-                (_, Scope::History { service, .. }) => Self::Incidents { number, service },
-                (_, Scope::Services | Scope::Service(_)) => return None,
-            },
             (ReportFormat::Figures, ReportMessage::Answer { number, page }) => {
                 let HostHistory { figures: stretches, incidents, .. } = page.history?;
                 let incidents = incidents.into_iter().map(|incident| incident.report().incident).collect();
@@ -173,20 +164,10 @@ impl QueryMessage {
             let question = Question { scope: Scope::history_of(service), cursor: Cursor::default() };
             Box::new(ReportMessage::Question { number, question })
         };
-        let answer = |number, figures, incidents| {
-            let history = Some(HostHistory { figures, incidents, ..HostHistory::default() });
-            Box::new(ReportMessage::Answer { number, page: Box::new(ReportPage { history, ..ReportPage::default() }) })
-        };
         Some(match self {
             Self::History { number, service } => report(ReportFormat::Figures, question(number, service)),
-            Self::HistoryAnswer { number, page } => {
-                report(ReportFormat::Figures, answer(number, page.stretches, Vec::new()))
-            }
             Self::Incidents { number, service } => report(ReportFormat::Incidents, question(number, service)),
-            Self::IncidentsAnswer { number, page } => {
-                let incidents = page.incidents.into_iter().map(HostIncident::from).collect();
-                report(ReportFormat::Incidents, answer(number, Vec::new(), incidents))
-            }
+            Self::HistoryAnswer { .. } | Self::IncidentsAnswer { .. } => return None,
             Self::Report(message) => report(ReportFormat::Positional, message),
             Self::TaggedReport(bytes) => report(ReportFormat::Tagged, from_tagged(&bytes)?.into()),
             Self::Copies(bytes) => GossipNews::Copies { from, message: copies::from_bytes(&bytes)? },

@@ -22,8 +22,9 @@ pub struct ReportPeer {
     pub format: ReportFormat,
 }
 
-/// The encodings of a report, oldest first. A peer that reads one also reads those before it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+/// The encodings of a report. This agent asks only in the last. It answers in the others too, because 0.2.5 asks in them
+/// until it has read a peer's key `agent`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ReportFormat {
     /// Only the figures of a history.
     Figures,
@@ -147,7 +148,7 @@ pub struct ServiceReport {
     pub trouble: Option<Box<Trouble>>,
     /// Its last incident, if that has ended recently.
     pub recovered: Option<Box<Recovered>>,
-    /// Whether it is an instance that has retired. Failure digests and earlier releases do not say.
+    /// Whether it is an instance that has retired. Failure digests do not say.
     #[serde(skip)]
     pub is_retired: Option<bool>,
     #[serde(skip)]
@@ -161,7 +162,7 @@ pub struct Balance {
     pub reduced: u64,
     /// Whether only the reduced ones fail or hang, and callers can turn to others.
     pub is_confined: bool,
-    /// Since when any instance has been reduced. Hosts of 0.2.2 do not say.
+    /// Since when any instance has been reduced.
     pub since: Option<Timestamp>,
 }
 

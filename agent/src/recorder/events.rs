@@ -117,7 +117,7 @@ impl Events {
         for (position, recorded @ (_, event)) in self.of_service(name).enumerate() {
             let room = match event {
                 Event::Opening { .. } => 0,
-                // Earlier releases would misread these. A view has the periods of rejections and `outlier_changes` instead.
+                // A view has the periods of rejections and `outlier_changes` instead of these.
                 _ if event.is_of_limit() || event.is_of_outlier() => 0,
                 Event::Share { .. } => 1,
                 _ => limit,

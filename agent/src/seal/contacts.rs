@@ -7,7 +7,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use super::Plane;
-use super::header::{BootId, Header, PartSize};
+use super::header::{BootId, Header};
 use crate::core::time::MonoTime;
 
 /// The handshake state of all peers.
@@ -22,7 +22,6 @@ pub(super) struct Contacts {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct KnownBoot {
     boot: BootId,
-    part_size: PartSize,
     last_contact: MonoTime,
 }
 
@@ -56,11 +55,6 @@ impl Contacts {
         self.known.get(&address).map(|known| known.boot)
     }
 
-    /// The size of the parts for the address. A stranger answers either size with a hello.
-    pub(super) fn part_size(&self, address: SocketAddr) -> PartSize {
-        self.known.get(&address).map_or(PartSize::Small, |known| known.part_size)
-    }
-
     /// Whether the address has been heard within [`ABSENT_AFTER`].
     pub(super) fn is_present(&self, address: SocketAddr, now: MonoTime) -> bool {
         self.known.get(&address).is_some_and(|known| now.since(known.last_contact) < ABSENT_AFTER)
@@ -72,7 +66,7 @@ impl Contacts {
             let oldest = self.known.iter().min_by_key(|(_, known)| known.last_contact).map(|(address, _)| *address);
             oldest.and_then(|address| self.known.remove(&address));
         }
-        self.known.insert(address, KnownBoot { boot: header.sender, part_size: header.part_size(), last_contact: now });
+        self.known.insert(address, KnownBoot { boot: header.sender, last_contact: now });
     }
 
     /// Records a sent message whose first datagram has the counter `number`.

@@ -7,8 +7,6 @@
 //! ```
 //! All integers are little endian. A boot id of zero means "unknown". The first four fields keep their positions in all
 //! later versions, so that replays are detected before anything else is parsed.
-//!
-//! Counters start at [`SMALL_PARTS`], which announces the [`PartSize`] in a way that earlier releases accept.
 
 use std::num::NonZeroU64;
 
@@ -50,31 +48,6 @@ pub(super) struct PartNumber {
 pub(super) enum BodyError {
     UnknownPlane,
     Malformed,
-}
-
-/// The length of all parts of a message but the last.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum PartSize {
-    /// Gives datagrams of 1,200 bytes, which fit an MTU of 1,280 with IPv4 and IPv6.
-    Small,
-    /// The only size that bae63d9 and earlier releases send and accept.
-    Legacy,
-}
-
-impl PartSize {
-    pub(super) const fn bytes(self) -> usize {
-        match self {
-            Self::Small => 1_124,
-            Self::Legacy => PART_MAX,
-        }
-    }
-}
-
-impl Header {
-    /// The size of the parts that are exchanged with its sender, in both directions.
-    pub(super) fn part_size(self) -> PartSize {
-        if self.counter >= SMALL_PARTS { PartSize::Small } else { PartSize::Legacy }
-    }
 }
 
 impl BootId {
@@ -150,11 +123,12 @@ fn take_u64(bytes: &[u8]) -> Option<(u64, &[u8])> {
     Some((u64::from_le_bytes(*number), rest))
 }
 
-/// The lowest counter of an agent that uses small parts. Earlier releases count from zero, and never reach it.
-pub(super) const SMALL_PARTS: u64 = 1 << 62;
+/// The start of every counter. The releases that count from zero cut their messages into other parts, and are refused.
+pub(super) const FIRST_COUNTER: u64 = 1 << 62;
 
-/// Most bytes of a message in one datagram.
-pub(super) const PART_MAX: usize = 1_200;
+/// The length of all parts of a message but the last. It gives datagrams of 1,200 bytes, which fit an MTU of 1,280 with IPv4
+/// and IPv6.
+pub(super) const PART_MAX: usize = 1_124;
 
 /// Bytes before those of the message, in a part.
 pub(super) const PART_HEADER_LEN: usize = 1 + 3 * 8 + 4 + 2;

@@ -10,12 +10,12 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::header::{BootId, PartNumber, PartSize};
+use super::header::{BootId, PART_MAX, PartNumber};
 use crate::core::time::MonoTime;
 
 /// The parts of a message, in order; an empty message is one empty part.
-pub(super) fn split(message: &[u8], size: PartSize) -> Vec<&[u8]> {
-    if message.is_empty() { vec![message] } else { message.chunks(size.bytes()).collect() }
+pub(super) fn split(message: &[u8]) -> Vec<&[u8]> {
+    if message.is_empty() { vec![message] } else { message.chunks(PART_MAX).collect() }
 }
 
 /// Messages of which parts are missing.
@@ -39,7 +39,6 @@ pub(super) enum Rejoined {
 struct Partial {
     since: MonoTime,
     count: u8,
-    size: PartSize,
     /// Bit i: part i is here.
     here: u64,
     /// Room for `count` parts, cut to size by the last one.
@@ -48,23 +47,16 @@ struct Partial {
 
 impl Partials {
     /// Adds a part. A message of one part never waits.
-    pub(super) fn add(
-        &mut self,
-        sender: BootId,
-        size: PartSize,
-        part_number: PartNumber,
-        part: &[u8],
-        now: MonoTime,
-    ) -> Rejoined {
-        if !fits(size, part_number, part) {
+    pub(super) fn add(&mut self, sender: BootId, part_number: PartNumber, part: &[u8], now: MonoTime) -> Rejoined {
+        if !fits(part_number, part) {
             return Rejoined::Malformed;
         }
         if part_number.count == 1 {
             return Rejoined::Whole(part.to_vec());
         }
         let key = (sender, part_number.message);
-        let partial = self.partials.entry(key).or_insert_with(|| Partial::new(part_number.count, size, now));
-        if partial.count != part_number.count || partial.size != size {
+        let partial = self.partials.entry(key).or_insert_with(|| Partial::new(part_number.count, now));
+        if partial.count != part_number.count {
             return Rejoined::Malformed;
         }
         partial.put(part_number.index, part);
@@ -92,8 +84,8 @@ impl Partials {
 }
 
 impl Partial {
-    fn new(count: u8, size: PartSize, since: MonoTime) -> Self {
-        Self { since, count, size, here: 0, bytes: vec![0; usize::from(count) * size.bytes()] }
+    fn new(count: u8, since: MonoTime) -> Self {
+        Self { since, count, here: 0, bytes: vec![0; usize::from(count) * PART_MAX] }
     }
 
     fn put(&mut self, index: u8, part: &[u8]) {
@@ -101,7 +93,7 @@ impl Partial {
         if self.here & (1 << index) != 0 {
             return;
         }
-        let start = usize::from(index) * self.size.bytes();
+        let start = usize::from(index) * PART_MAX;
         if index + 1 == self.count {
             self.bytes.truncate(start + part.len());
         }
@@ -115,22 +107,22 @@ impl Partial {
 }
 
 /// Whether a part can be one of [`split`]'s.
-fn fits(size: PartSize, part_number: PartNumber, part: &[u8]) -> bool {
+fn fits(part_number: PartNumber, part: &[u8]) -> bool {
     let (index, count) = (usize::from(part_number.index), usize::from(part_number.count));
     let is_last = index + 1 == count;
     index < count
-        && count <= MESSAGE_MAX.div_ceil(size.bytes())
-        && part.len() <= size.bytes()
-        && (is_last || part.len() == size.bytes())
+        && count <= PARTS_MAX
+        && part.len() <= PART_MAX
+        && (is_last || part.len() == PART_MAX)
         && (count == 1 || !part.is_empty())
-        && index * size.bytes() + part.len() <= MESSAGE_MAX
+        && index * PART_MAX + part.len() <= MESSAGE_MAX
 }
 
 /// Longest message in bytes: the most chitchat makes.
 pub const MESSAGE_MAX: usize = 65_507;
 
 /// Most parts of a message; they must fit the bits of a word.
-pub(super) const PARTS_MAX: usize = MESSAGE_MAX.div_ceil(PartSize::Small.bytes());
+pub(super) const PARTS_MAX: usize = MESSAGE_MAX.div_ceil(PART_MAX);
 
 /// Most unfinished messages (2.1 MB): a newcomer has asked at most five peers per interval, and each may be answering
 /// a few others with as much.
@@ -147,9 +139,6 @@ mod tests {
     use rand::rngs::StdRng;
 
     use super::*;
-
-    const SIZE: PartSize = PartSize::Small;
-    const PART_MAX: usize = SIZE.bytes();
 
     fn sender(seed: u64) -> BootId {
         BootId::draw(&mut StdRng::seed_from_u64(seed))
@@ -176,7 +165,7 @@ mod tests {
         for (part_number, part) in cannot_be {
             let mut partials = Partials::default();
             assert_eq!(
-                partials.add(sender(1), SIZE, part_number, part, MonoTime::START),
+                partials.add(sender(1), part_number, part, MonoTime::START),
                 Rejoined::Malformed,
                 "{part_number:?}"
             );
@@ -184,9 +173,9 @@ mod tests {
         }
         let longest = part_number(1, last - 1, last);
         let mut partials = Partials::default();
-        assert_eq!(partials.add(sender(1), SIZE, longest, &whole[..rest], MonoTime::START), Rejoined::Waiting);
+        assert_eq!(partials.add(sender(1), longest, &whole[..rest], MonoTime::START), Rejoined::Waiting);
         let other_count = part_number(1, 0, last - 1);
-        assert_eq!(partials.add(sender(1), SIZE, other_count, &whole, MonoTime::START), Rejoined::Malformed);
+        assert_eq!(partials.add(sender(1), other_count, &whole, MonoTime::START), Rejoined::Malformed);
     }
 
     #[test]
@@ -194,12 +183,9 @@ mod tests {
         for again in [&[9; PART_MAX][..], &[9, 9], &[9]] {
             let mut partials = Partials::default();
             for last in [&[8, 8], again] {
-                assert_eq!(
-                    partials.add(sender(1), SIZE, part_number(1, 1, 2), last, MonoTime::START),
-                    Rejoined::Waiting
-                );
+                assert_eq!(partials.add(sender(1), part_number(1, 1, 2), last, MonoTime::START), Rejoined::Waiting);
             }
-            let rejoined = partials.add(sender(1), SIZE, part_number(1, 0, 2), &[7; PART_MAX], MonoTime::START);
+            let rejoined = partials.add(sender(1), part_number(1, 0, 2), &[7; PART_MAX], MonoTime::START);
             assert_eq!(rejoined, Rejoined::Whole([&[7; PART_MAX][..], &[8, 8]].concat()));
         }
     }
@@ -211,7 +197,7 @@ mod tests {
         for message in 0..=u32::try_from(PARTIALS_MAX).unwrap() {
             let now = MonoTime::from_millis(u64::from(message));
             assert_eq!(partials.give_up(now), 0);
-            assert_eq!(partials.add(sender(1), SIZE, part_number(message, 0, 3), &part, now), Rejoined::Waiting);
+            assert_eq!(partials.add(sender(1), part_number(message, 0, 3), &part, now), Rejoined::Waiting);
         }
         assert_eq!(partials.give_up(MonoTime::from_millis(40)), 2);
         assert_eq!(partials.partials.len(), PARTIALS_MAX);
@@ -221,7 +207,7 @@ mod tests {
     #[test]
     fn a_message_waits_as_long_as_allowed_and_not_longer() {
         let mut partials = Partials::default();
-        partials.add(sender(1), SIZE, part_number(1, 0, 2), &[7; PART_MAX], MonoTime::START);
+        partials.add(sender(1), part_number(1, 0, 2), &[7; PART_MAX], MonoTime::START);
         assert_eq!(partials.give_up(MonoTime::START + (PARTIAL_LIFE - Duration::from_nanos(1))), 0);
         assert_eq!(partials.give_up(MonoTime::START + PARTIAL_LIFE), 1);
         assert_eq!(partials, Partials::default());
@@ -231,9 +217,9 @@ mod tests {
     fn messages_of_two_senders_with_one_number_are_told_apart() {
         let mut partials = Partials::default();
         for seed in [1, 2] {
-            partials.add(sender(seed), SIZE, part_number(1, 0, 2), &[7; PART_MAX], MonoTime::START);
+            partials.add(sender(seed), part_number(1, 0, 2), &[7; PART_MAX], MonoTime::START);
         }
-        let rejoined = partials.add(sender(2), SIZE, part_number(1, 1, 2), &[8], MonoTime::START);
+        let rejoined = partials.add(sender(2), part_number(1, 1, 2), &[8], MonoTime::START);
         assert_eq!(rejoined, Rejoined::Whole([&[7; PART_MAX][..], &[8]].concat()));
         assert_eq!(partials.partials.len(), 1);
     }

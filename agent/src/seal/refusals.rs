@@ -23,6 +23,8 @@ pub enum Refusal {
     Unsealed,
     /// They are genuine, and do not hold what this version expects.
     NotUnderstood,
+    /// They are genuine, and come from a release whose messages this one would misread.
+    TooOld,
     /// They are authentic, but the sender does not receive our answers.
     Unheard,
     /// Like `Unheard`, and the sender seals with a different key than this agent.

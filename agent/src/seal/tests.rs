@@ -88,12 +88,15 @@ fn datagrams_fit_an_mtu_of_1280_before_and_after_the_handshake() {
 }
 
 #[test]
-fn peers_that_count_from_zero_exchange_legacy_parts() {
-    let [mut a, mut b] = End::pair(Some(&key(1)));
-    (a.seal.counter, b.seal.counter) = (0, 0);
-    let message = vec![7; MESSAGE_MAX];
-    assert_eq!(wire::exchange(&mut a, &mut b, &message), [&message[..]]);
-    assert_eq!(a.seal_to(b.address, &message)[0].datagram.len(), DATAGRAM_MAX);
+fn a_peer_that_counts_from_zero_is_refused_as_too_old() {
+    let [mut a, mut b] = End::met(Some(&key(1)));
+    a.seal.counter = 0;
+    for second in 0..10 {
+        b.now = MonoTime::from_millis(1_000 * second);
+        let sent = a.seal_to(b.address, b"x");
+        assert_eq!(b.open(a.address, &sent[0].datagram), Opened::Nothing);
+    }
+    assert_eq!(b.seal.refused_lately(b.now), [(a.address, Refusal::TooOld)]);
 }
 
 #[test]

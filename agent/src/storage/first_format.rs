@@ -17,11 +17,6 @@ pub(super) fn is_first_format(file: &mut (impl Read + Seek)) -> io::Result<bool>
 }
 
 pub fn read(file: impl Read + Seek) -> io::Result<Saved> {
-    read_as(file)
-}
-
-/// Reads only the parts that `T` has.
-pub(super) fn read_as<T: serde::de::DeserializeOwned>(file: impl Read + Seek) -> io::Result<T> {
     let mut file = BufReader::new(file);
     let mut head = String::new();
     file.by_ref().take(HEAD_MAX).read_line(&mut head)?;

@@ -27,7 +27,6 @@ use super::first_format::{self, BYTES_MAX, is_first_format};
 use super::pacing::Pacing;
 use super::records::{self, Decoder, Record, SAVED_AT, ServiceRecords, fingerprint};
 use super::replace::{PRIVATE, create_replacement, install_replacement, replace, with_suffix};
-use super::rollback::RollbackFile;
 use super::saved::Saved;
 use crate::seal::keyring::{Keyring, Ring};
 
@@ -43,7 +42,6 @@ pub struct Store {
     pacing: Pacing,
     /// The key changes that are known to be on disk.
     keys: Option<String>,
-    rollback: Option<RollbackFile>,
 }
 
 /// What the previous run left.
@@ -105,13 +103,7 @@ impl Store {
             Ok(Some(saved)) if saved.node != node => {
                 (".other", format!("it belongs to node {}, and this agent is {node}", saved.node.escape_debug()))
             }
-            Ok(saved) => {
-                // Until the first save, the file of format 1 has its old name.
-                let kept = with_suffix(&path, ".v1");
-                let read = |file| RollbackFile::read(File::open(file).ok()?, kept.clone()).ok();
-                store.rollback = saved.as_ref().and_then(|_| [&path, &kept].into_iter().find_map(read));
-                return (store, Loaded { saved, set_aside: None });
-            }
+            Ok(saved) => return (store, Loaded { saved, set_aside: None }),
             Err(error) => (".damaged", error.to_string()),
         };
         store.abandon();
@@ -146,7 +138,6 @@ impl Store {
 
     /// Adds a page to the save. `has_agent` says that it has the state that belongs to no service.
     pub fn stage(&mut self, page: Saved, has_agent: bool) -> Result<(), String> {
-        self.rollback.iter_mut().for_each(|file| file.follow(&page, has_agent));
         if page.ended {
             self.pacing.write_all();
         }
@@ -172,9 +163,7 @@ impl Store {
             let Some(transaction) = store.transaction.take() else { return Ok(()) };
             transaction.open_table(RECORDS)?.insert(SAVED_AT, at_ms.to_string().as_bytes())?;
             transaction.commit()?;
-            store.install()?;
-            store.rollback.iter_mut().for_each(|file| file.update(at_ms));
-            Ok(())
+            store.install()
         })
     }
 
@@ -205,7 +194,7 @@ impl Store {
 
     fn on(medium: Medium) -> Self {
         let (stored, pacing) = Default::default();
-        Self { transaction: None, database: None, medium, stored, pacing, keys: None, rollback: None }
+        Self { transaction: None, database: None, medium, stored, pacing, keys: None }
     }
 
     /// Runs one step of a save. After a failure the database may not be used again.
@@ -293,15 +282,9 @@ impl Store {
         Ok(())
     }
 
-    /// Moves a new file into place. One of format 1 stays beside it, for a return to the previous release.
+    /// Moves a new file into place.
     fn install(&mut self) -> Result<(), Failure> {
         let Medium::Files { state, file: file @ StateFile::Replacement, .. } = &mut self.medium else { return Ok(()) };
-        if File::open(&*state).and_then(|mut old| is_first_format(&mut old)).unwrap_or(false) {
-            let previous = with_suffix(state, ".v1");
-            // If an earlier link is in the way, copying onto it would truncate both names.
-            fs::remove_file(&previous).ok();
-            fs::hard_link(&*state, &previous).or_else(|_unsupported| fs::copy(&*state, &previous).map(drop))?;
-        }
         install_replacement(state)?;
         let installed = fs::metadata(state)?;
         *file = StateFile::Installed((installed.dev(), installed.ino()));

@@ -11,7 +11,6 @@ use breaker_client::wire::{HostProxy, Presence, ProxyState};
 use super::reports::{HostPages, HostReports, ServiceOnHost, first_few};
 use super::summary::rows;
 use super::traffic;
-use crate::history::host_report::ReportFormat;
 
 pub(super) fn view(reports: &HostReports<'_>) -> HostsView {
     let rows = rows(reports);
@@ -69,10 +68,7 @@ pub(super) fn cluster_notices(reports: &HostReports<'_>) -> Vec<String> {
 }
 
 fn problems(of: &HostPages<'_>) -> Vec<String> {
-    let Some(facts) = of.facts() else {
-        let is_older = of.host.address.is_some_and(|peer| peer.format < ReportFormat::Positional);
-        return Vec::from_iter(is_older.then(|| "an earlier release, which reports only failing services".to_owned()));
-    };
+    let Some(facts) = of.facts() else { return Vec::new() };
     let flags = [
         (facts.is_outlier, "HOST UNHEALTHY: calls fail there but succeed elsewhere"),
         (facts.is_isolated, "ISOLATED: fewer than half of its peers are reachable"),

@@ -6,15 +6,14 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use breaker_client::views::ServiceTotals;
-use breaker_client::wire::{Stretch, to_bytes};
+use breaker_client::wire::to_bytes;
 use futures_util::{StreamExt, stream};
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::yield_now;
 use tokio::time::{Instant, timeout_at};
 
 use crate::core::name::HostId;
-use crate::history::host_report::{Cursor, Question, ReportFormat, ReportPage, ReportPeer, Scope};
+use crate::history::host_report::{Cursor, Question, ReportPage, ReportPeer, Scope};
 use crate::mail::{Mail, Roster, ViewMail};
 
 /// The way to the driver. It does not keep the driver running at shutdown.
@@ -91,10 +90,7 @@ impl Surveyor {
 
     /// Asks the peers a few at a time, so that their answers do not overflow the socket's buffer.
     pub(super) async fn round(&self, scope: &Scope, roster: &Roster, within: Duration) -> Round {
-        let mut peers: Vec<_> = roster.hosts.iter().filter_map(|host| Some((host.id.clone(), host.address?))).collect();
-        peers.retain(|(_, peer)| peer.format >= ReportFormat::Positional || matches!(scope, Scope::History { .. }));
-        // The first release never answers, and must not use up the time of the others.
-        peers.sort_by_key(|(_, peer)| std::cmp::Reverse(peer.format));
+        let peers: Vec<_> = roster.hosts.iter().filter_map(|host| Some((host.id.clone(), host.address?))).collect();
         let (share, until) = (ROUND_BYTES / peers.len().max(1), Instant::now() + within);
         let fetch = |(host, address)| async move { (host, self.of_peer(address, scope, share, until).await) };
         let mut reports: BTreeMap<HostId, Report> =
@@ -109,13 +105,9 @@ impl Surveyor {
         let mut exchange = Exchange { surveyor: self, peer, until, bytes: 0 };
         let (mut pages, mut next) = (Vec::new(), Some(Cursor::default()));
         while let Some(cursor) = next.clone().filter(|_| exchange.bytes < share) {
-            let Some(mut page) = exchange.page(peer.format, scope.clone(), cursor).await else { break };
-            let arrived = Instant::now();
-            if peer.format < ReportFormat::Tagged && exchange.complete_history(scope, &mut page).await.is_none() {
-                break;
-            }
+            let Some(page) = exchange.page(Question { scope: scope.clone(), cursor }).await else { break };
             next.clone_from(&page.next);
-            pages.push((arrived, page));
+            pages.push((Instant::now(), page));
         }
         Report { pages, is_complete: next.is_none(), bytes: exchange.bytes }
     }
@@ -134,34 +126,17 @@ struct Exchange<'a> {
 }
 
 impl Exchange<'_> {
-    async fn page(&mut self, format: ReportFormat, scope: Scope, cursor: Cursor) -> Option<ReportPage> {
-        let (peer, question) = (ReportPeer { format, ..self.peer }, Question { scope, cursor });
+    async fn page(&mut self, question: Question) -> Option<ReportPage> {
         for _ in 0..ATTEMPTS {
             let now = Some(Instant::now()).filter(|now| *now < self.until)?;
             self.bytes += OVERHEAD;
-            let answer = self.surveyor.page(Some(peer), question.clone());
+            let answer = self.surveyor.page(Some(self.peer), question.clone());
             if let Ok(Some(page)) = timeout_at(self.until.min(now + ANSWER_TIME), answer).await {
                 self.bytes += to_bytes(&page).map_or(0, |bytes| bytes.len());
                 return Some(page);
             }
         }
         None
-    }
-
-    /// Fetches the figures that a history from an earlier release lacks, with one question for each service.
-    async fn complete_history(&mut self, scope: &Scope, page: &mut ReportPage) -> Option<()> {
-        let Scope::History { service, period, itemized } = scope else { return Some(()) };
-        let history = page.history.as_mut()?;
-        for name in itemized {
-            let figures = period.total(self.figures(Some(name.clone())).await?);
-            history.itemized.push(ServiceTotals::of_earlier_release(name, figures, &history.services));
-        }
-        history.figures = self.figures(service.clone()).await?;
-        Some(())
-    }
-
-    async fn figures(&mut self, service: Option<String>) -> Option<Vec<Stretch>> {
-        Some(self.page(ReportFormat::Figures, Scope::history_of(service), Cursor::default()).await?.history?.figures)
     }
 }
 

@@ -42,7 +42,7 @@ pub(super) fn judge<'a>(on_hosts: &[ServiceOnHost<'a>]) -> Judgement<'a> {
     let pooled = (sum(closed().map(|of| of.window.0)), sum(closed().map(|of| of.window.1)));
     let troubled =
         on_hosts.iter().filter_map(|of| Some(Affected { on_host: *of, trouble: of.report.trouble.as_deref()? }));
-    // Failure digests and earlier releases name no origin, and have not tested their failures against chance.
+    // Failure digests name no origin, and have not tested their failures against chance.
     let is_chance = |of: &Affected<'_>| {
         of.trouble.condition == Condition::Failing
             && of.trouble.origin.is_none()

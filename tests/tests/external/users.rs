@@ -210,7 +210,7 @@ fn another_users_nginx_log_does_not_block_successful_calls() {
         set_thread_uid(Uid::from_raw(12_345)).expect("root may change its user");
         let socket = UnixDatagram::unbound().expect("a socket can be created");
         for _ in 0..60 {
-            let line = b"<190>Dec 23 20:13:17 web-07 nginx: payments||unix:/a|503|0.001|0.001";
+            let line = b"<190>Dec 23 20:13:17 web-07 nginx: end\t7.1.1\t\\x09payments\\x09/\tunix:/a\t503\t0.001\t0.001\t--\t-";
             socket.send_to(line, &log).expect("every user may log");
         }
     });

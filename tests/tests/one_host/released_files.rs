@@ -91,9 +91,7 @@ fn assert_contains(current: &Value, released: &Value, path: &str) {
 
 #[test]
 fn overrides_keys_and_records_of_acdfae3_are_kept() {
-    let agent = assert_kept(&ACDFAE3);
-    let previous = fs::read_to_string(agent.plan().folder().join("a.state.v1")).expect("it is kept for a downgrade");
-    assert_eq!(previous, ACDFAE3.read("agent.state"));
+    assert_kept(&ACDFAE3);
 }
 
 #[test]

@@ -14,13 +14,11 @@
 pub mod clocks;
 mod cluster_override;
 mod effect;
-mod legacy;
 mod push;
 mod recursive;
 mod replicator;
 mod shard;
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use self::cluster_override::Entry;
@@ -30,7 +28,6 @@ pub use self::push::Push;
 pub use self::replicator::{Pushed, Replicator};
 use self::shard::Shard;
 pub use self::shard::{SHARD_MAX, ShardSnapshot, ShardState};
-use super::carriers::is_carrier;
 use crate::fnv::Fnv;
 use crate::name::{HostId, ServiceName};
 use crate::time::MonoTime;
@@ -106,39 +103,6 @@ impl OverrideRegister {
     pub fn merge_override(&mut self, now: MonoTime, cluster_override: ClusterOverride) -> bool {
         cluster_override.number <= NUMBER_MAX
             && self.shard_mut(&cluster_override.subject()).merge_override(now, cluster_override)
-    }
-
-    /// Merges an override that `relay`, an agent without the register, publishes. Such an agent forgets old overrides
-    /// and then counts from one again, so a command that was just given there gets a stamp if its number would lose.
-    pub fn merge_legacy(
-        &mut self,
-        now: MonoTime,
-        cluster_ms: u64,
-        relay: &HostId,
-        cluster_override: ClusterOverride,
-    ) -> bool {
-        let subject = cluster_override.subject();
-        let shard = self.shard(&subject);
-        let known = shard.entries.get(&subject);
-        let previous = known.map_or(shard.horizon, |known| known.cluster_override.number);
-        let is_echo =
-            |known: &ClusterOverride| known.number == cluster_override.number && known.host == cluster_override.host;
-        if known.is_some_and(|known| known.cluster_override.is_expired && is_echo(&known.cluster_override)) {
-            return false;
-        }
-        let is_later = |known: &Entry| {
-            let is_same = (&known.cluster_override.host, known.cluster_override.command)
-                == (&cluster_override.host, cluster_override.command);
-            known.issued.age(now) > cluster_override.age + if is_same { JUST_ISSUED } else { Duration::ZERO }
-        };
-        let is_new =
-            *relay == cluster_override.host && cluster_override.age < JUST_ISSUED && known.is_none_or(is_later);
-        let number = if is_new && cluster_override.number <= previous {
-            cluster_ms.max(previous + 1)
-        } else {
-            cluster_override.number
-        };
-        self.merge_override(now, ClusterOverride { number, ..cluster_override })
     }
 
     /// Merges a peer's shard. Returns whether the register changed. An invalid shard is ignored.
@@ -219,36 +183,6 @@ impl OverrideRegister {
             |index: &usize| room.checked_sub(self.shards[*index].entries.len()).inspect(|left| room = *left).is_some();
         let indices = (0..SHARDS).map(|context| (first % SHARDS + context) % SHARDS).filter(differs).filter(fits);
         indices.map(|index| self.shards[index].state(now, index)).collect()
-    }
-
-    /// The overrides that this host publishes for agents without the register: the latest of those that it issued or is
-    /// a carrier of. An expired override becomes a force-close, because such an agent can misjudge its age, and
-    /// would keep the override that it replaced.
-    pub fn for_legacy_peers(
-        &self,
-        now: MonoTime,
-        me: &HostId,
-        others: &[HostId],
-    ) -> BTreeMap<Subject, ClusterOverride> {
-        let matters = |entry: &&Entry| {
-            let is_release = entry.cluster_override.has_ended() && entry.cluster_override.command != Command::Deploy;
-            entry.is_in_force(now) || is_release && entry.issued.age(now) < LEGACY_RELEASE_LIFE
-        };
-        let mut entries: Vec<&Entry> =
-            self.shards.iter().flat_map(|shard| shard.entries.values()).filter(matters).collect();
-        entries.sort_by_key(|entry| std::cmp::Reverse((entry.is_in_force(now), entry.issued)));
-        let is_ours = |entry: &&Entry| {
-            entry.cluster_override.host == *me
-                || is_carrier(CARRIERS, &entry.cluster_override.service.for_peers(), me, others)
-        };
-        let ours = entries.into_iter().take(LEGACY_OVERRIDES_MAX).filter(is_ours);
-        let published = |entry: &Entry| match entry.override_at(now) {
-            ended if ended.is_expired => {
-                ClusterOverride { command: Command::ForceClose, lasting: None, is_expired: false, ..ended }
-            }
-            current => current,
-        };
-        ours.map(|entry| (entry.cluster_override.subject(), published(entry))).collect()
     }
 
     /// Returns the shards to save: all of them, or those that changed since the last call.
@@ -376,23 +310,11 @@ pub const OVERRIDES_MAX: usize = 1_024;
 /// Most overrides in force in one shard: four times the average at the limit, which leaves room for tombstones.
 const SHARD_IN_FORCE_MAX: usize = 64;
 
-/// The highest stamp accepted. Agents without the register have the same limit.
+/// The highest stamp accepted.
 const NUMBER_MAX: u64 = 1 << 48;
 
 /// How long a force-close or reset also closes a breaker that opened by itself.
 const RELEASE_FRESH: Duration = Duration::from_secs(10);
-
-/// The age up to which the estimate from heartbeats is good enough to tell when a command was issued.
-const JUST_ISSUED: Duration = Duration::from_secs(5);
-
-/// Hosts that publish an override for agents without the register, besides the one that issued it.
-const CARRIERS: usize = 3;
-
-/// Most overrides that an agent without the register stores.
-pub const LEGACY_OVERRIDES_MAX: usize = 256;
-
-/// How long an agent without the register remembers a force-close or reset.
-const LEGACY_RELEASE_LIFE: Duration = Duration::from_secs(7 * 24 * 3_600);
 
 #[cfg(test)]
 mod tests;

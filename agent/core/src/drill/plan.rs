@@ -114,11 +114,11 @@ impl DrillRequest {
 }
 
 impl LocalHost<'_> {
-    /// The peers that call a service and allow drills. An older agent does not say, and is assumed to.
+    /// The peers that call a service and allow drills. One that has yet to say so is assumed to.
     pub(super) fn participants(&self, now: MonoTime, service: &ServiceName) -> Vec<HostId> {
         let allows = |host: &HostId| {
             MemberView::find(self.members, host)
-                .and_then(|peer| peer.agent.info())
+                .and_then(|peer| peer.agent.as_ref())
                 .is_none_or(|info| info.allows_drills)
         };
         let callers = self.registry.peers().callers(now, service);

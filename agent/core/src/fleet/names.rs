@@ -15,7 +15,7 @@ pub enum Misnamed<'a> {
 pub fn misnamed<'a>(own: &str, peers: &[MemberView], gateways: &'a [MemberView]) -> Option<Misnamed<'a>> {
     let live = || gateways.iter().filter(|gateway| gateway.is_live());
     let is_connected = |peer: &MemberView| live().any(|gateway| gateway.node == gateway_id(own, peer));
-    let is_gateway = |peer: &&MemberView| peer.is_live() && peer.agent.info().is_some_and(|info| info.is_gateway);
+    let is_gateway = |peer: &&MemberView| peer.is_live() && peer.agent.as_ref().is_some_and(|info| info.is_gateway);
     let missing: Vec<_> = peers.iter().filter(is_gateway).filter(|peer| !is_connected(peer)).collect();
     live().find_map(|gateway| {
         let (pool, node) = gateway.node.as_str().split_once(':')?;
@@ -31,6 +31,6 @@ pub fn misnamed<'a>(own: &str, peers: &[MemberView], gateways: &'a [MemberView])
 
 /// The id that a peer would have as a gateway of `pool`.
 fn gateway_id(pool: &str, peer: &MemberView) -> HostId {
-    let full_name = peer.agent.info().and_then(|info| info.full_name.as_deref());
+    let full_name = peer.agent.as_ref().and_then(|info| info.full_name.as_deref());
     HostId::new(&format!("{pool}:{}", full_name.unwrap_or(peer.node.as_str())))
 }

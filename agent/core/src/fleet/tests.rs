@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::cluster::other_regions::OtherRegions;
-use crate::members::{AgentInfo, PeerAgent};
+use crate::members::AgentInfo;
 use crate::recovery::ramp::Delays;
 
 fn at(seconds: u64) -> MonoTime {
@@ -42,7 +42,7 @@ fn members(all: &[(&str, Liveness)]) -> Vec<MemberView> {
         liveness: *liveness,
         last_contact: Duration::ZERO,
         digests: 0,
-        agent: PeerAgent::Unknown,
+        agent: None,
     };
     (1..).zip(all).map(member).collect()
 }
@@ -141,13 +141,13 @@ fn a_pool_whose_gateway_returns_under_another_name_is_forgotten() {
 #[test]
 fn gateway_detects_split_and_shared_pool_names() {
     let mut peers = members(&[("a", Liveness::Live)]);
-    peers[0].agent = PeerAgent::Current(AgentInfo { is_gateway: true, ..AgentInfo::default() });
+    peers[0].agent = Some(AgentInfo { is_gateway: true, ..AgentInfo::default() });
     let live = |names: &[&str]| members(&Vec::from_iter(names.iter().map(|name| (*name, Liveness::Live))));
     assert_eq!(misnamed("eu", &peers, &live(&["eu:a", "us:a", "us:b"])), None);
     assert_eq!(misnamed("eu", &peers, &live(&["ue:a"])), Some(Misnamed::Split { node: "a", pool: "ue" }));
     assert_eq!(misnamed("eu", &peers, &live(&["eu:a", "eu:b"])), Some(Misnamed::Shared { node: "b" }));
 
     let long = "n".repeat(200);
-    peers[0].agent = PeerAgent::Current(AgentInfo { full_name: Some(long.as_str().into()), ..AgentInfo::default() });
+    peers[0].agent = Some(AgentInfo { full_name: Some(long.as_str().into()), ..AgentInfo::default() });
     assert_eq!(misnamed("eu", &peers, &live(&[&format!("eu:{long}")])), None);
 }

@@ -74,8 +74,7 @@ impl Outliers {
         }
     }
 
-    /// The calls since an instance's fault began, of the hosts that have decided its weight. Peers of 0.2.2 report
-    /// none.
+    /// The calls since an instance's fault began, of the hosts that have decided its weight.
     pub fn fault(&self, now: MonoTime, instance: &str, weight: &Weight) -> Option<Counts> {
         if let Some(run) = self.health.naming_run(instance).filter(|run| run.is_confirmed && run.calls().bad() > 0.0) {
             return Some(run.calls());

@@ -199,7 +199,7 @@ impl MissingHosts {
                 }
                 LiveHost { since: now, reports_since: None, awaits_earlier: false }
             });
-            let awaits = member.agent.info().is_some_and(|info| info.awaits_hosts);
+            let awaits = member.agent.as_ref().is_some_and(|info| info.awaits_hosts);
             host.awaits_earlier = awaits && (host.awaits_earlier || now.since(MonoTime::START) < WITNESS_DELAY);
             let is_news = knows_of_none && member.misses_hosts() == Some(true);
             host.reports_since = is_news.then(|| host.reports_since.unwrap_or(now));
@@ -209,7 +209,7 @@ impl MissingHosts {
 
     /// Returns whether the size of the joined cluster has changed.
     fn record_size(&mut self, now: MonoTime, members: &[MemberView]) -> bool {
-        let sizes = members.iter().filter(|peer| peer.is_live()).filter_map(|peer| peer.agent.info()?.cluster_size);
+        let sizes = members.iter().filter(|peer| peer.is_live()).filter_map(|peer| peer.agent.as_ref()?.cluster_size);
         let size = sizes.max();
         let is_news = size > self.joined_size && (is_initial(now) || self.joined_size.is_some());
         if is_news {

@@ -125,7 +125,7 @@ impl MemberList {
 
 /// The node id from which a peer's shorter id in gossip was made.
 pub(crate) fn full_name(member: &MemberView) -> Option<&str> {
-    member.agent.info()?.full_name.as_deref().filter(|name| HostId::new(name) == member.node)
+    member.agent.as_ref()?.full_name.as_deref().filter(|name| HostId::new(name) == member.node)
 }
 
 /// Most hosts named in a notice.

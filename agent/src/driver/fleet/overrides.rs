@@ -61,7 +61,7 @@ impl Driver {
         let Some(Gateway { fleet, members, report, register, lifted, .. }) = &mut self.gateway else { return };
         // A pool that has yet to receive an override does not apply it either.
         let checksum = register.checksum();
-        let has_all = |peer: &MemberView| peer.agent.info().is_some_and(|info| info.overrides == checksum);
+        let has_all = |peer: &MemberView| peer.agent.as_ref().is_some_and(|info| info.overrides == checksum);
         let is_replicated = members.iter().filter(|peer| peer.is_live()).all(has_all);
         let is_unused =
             |entry: &ClusterOverride| is_replicated && fleet.is_automatic_elsewhere(now, &report.pool, &entry.service);

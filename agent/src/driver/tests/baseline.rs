@@ -118,7 +118,7 @@ fn a_deploy_is_shown_until_it_is_over_and_two_failures_trip_meanwhile() {
 
 #[test]
 fn a_peer_s_deploy_is_one_here_too() {
-    use crate::core::cluster::overrides::{ClusterOverride, Command};
+    use crate::core::cluster::overrides::{ClusterOverride, Command, Replication};
     use crate::core::name::HostId;
     let mut fixture = Fixture::start("", GossipHealth::Running);
     let mut client = fixture.connect(Some(1));
@@ -136,14 +136,10 @@ fn a_peer_s_deploy_is_one_here_too() {
         is_estimated: false,
         is_recursive: false,
     };
-    fixture.receive(crate::mail::GossipNews::Override {
-        relay: HostId::new("peer"),
-        cluster_override: Box::new(cluster_override(Command::MetricsOnly)),
-    });
-    fixture.receive(crate::mail::GossipNews::Override {
-        relay: HostId::new("peer"),
-        cluster_override: Box::new(cluster_override(Command::Deploy)),
-    });
+    for command in [Command::MetricsOnly, Command::Deploy] {
+        let message = Box::new(Replication::Push { cluster_override: cluster_override(command), cluster_ms: 1 });
+        fixture.receive(crate::mail::GossipNews::Replication { from: ([127, 0, 0, 1], 1).into(), message });
+    }
     let deploy = fixture.baseline(&mut client, Some(S)).remove(0).deploy.expect("it is being deployed");
     assert_eq!((deploy.uid, deploy.ends_in_ms), (7, 59_000));
     assert_eq!(fixture.service(&mut client, S).state, State::MetricsOnly, "that holds as well");

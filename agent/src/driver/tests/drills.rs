@@ -5,7 +5,7 @@ use breaker_client::wire::{DRILL, DrillReport, DrillState, Faults};
 use super::*;
 use crate::core::digest::{HostStatus, Liveness};
 use crate::core::drill::{DrillCounts, DrillPlan, DrillStage, DrillStatus, mark};
-use crate::core::members::{AgentInfo, MemberView, PeerAgent};
+use crate::core::members::{AgentInfo, MemberView};
 use crate::core::name::HostId;
 use crate::core::policy::Rate;
 use crate::mail::GossipNews;
@@ -260,7 +260,7 @@ fn switching_drills_off_ends_a_drill() {
 #[test]
 fn only_hosts_that_allow_drills_are_drawn() {
     let (mut fixture, mut app, mut operator) = fixture(POLICY);
-    let off = |node| MemberView { agent: PeerAgent::Current(AgentInfo::default()), ..peer(node, Liveness::Live) };
+    let off = |node| MemberView { agent: Some(AgentInfo::default()), ..peer(node, Liveness::Live) };
     fixture.receive(GossipNews::Members(["a", "b", "c"].map(off).into()));
     for node in ["a", "b", "c"] {
         let status = HostStatus { rates: vec![(ServiceName::parse(S).unwrap(), 50_000)], ..HostStatus::default() };

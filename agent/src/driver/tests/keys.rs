@@ -4,7 +4,7 @@ use breaker_client::wire::{KeyChange, KeyText};
 
 use super::*;
 use crate::core::digest::Liveness;
-use crate::core::members::{AgentInfo, MemberView, PeerAgent};
+use crate::core::members::{AgentInfo, MemberView};
 use crate::core::name::HostId;
 use crate::mail::GossipNews;
 use crate::seal::keyring::{Keyring, Ring};
@@ -33,7 +33,7 @@ impl Pair {
 
     fn see_peer(&mut self, liveness: Liveness, is_unsaved: bool) {
         let (node, address) = (HostId::new("b"), "127.0.0.1:9".parse().unwrap());
-        let agent = PeerAgent::Current(AgentInfo { is_unsaved, ..AgentInfo::default() });
+        let agent = Some(AgentInfo { is_unsaved, ..AgentInfo::default() });
         let last_contact = Duration::ZERO;
         let view = MemberView { node, zone: None, address, incarnation: 1, liveness, last_contact, digests: 0, agent };
         self.fixture.receive(GossipNews::Members(vec![view]));
@@ -123,7 +123,7 @@ fn a_killed_host_raises_a_notice_and_blocks_a_removal_until_it_is_replaced() {
 #[test]
 fn key_changes_are_refused_while_a_peer_awaits_hosts() {
     let mut pair = Pair::new();
-    let agent = PeerAgent::Current(AgentInfo { awaits_hosts: true, ..AgentInfo::default() });
+    let agent = Some(AgentInfo { awaits_hosts: true, ..AgentInfo::default() });
     let peer = MemberView { agent, ..pair.fixture.driver.engine.members.peers()[0].clone() };
     pair.fixture.receive(GossipNews::Members(vec![peer]));
     assert!(pair.change(KeyChange::Use { id: pair.id() }, false).unwrap().contains("run the command on b"));

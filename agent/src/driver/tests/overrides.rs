@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 
 use super::*;
 use crate::core::digest::Liveness;
-use crate::core::members::{MemberView, PeerAgent};
+use crate::core::members::MemberView;
 use crate::core::name::HostId;
 use crate::mail::GossipNews;
 
@@ -65,12 +65,7 @@ impl Hosts {
                     liveness: if self.connected(host, peer) { Liveness::Live } else { Liveness::Silent },
                     last_contact: Duration::ZERO,
                     digests: 0,
-                    agent: self.fixtures[peer]
-                        .published
-                        .borrow()
-                        .agent
-                        .clone()
-                        .map_or(PeerAgent::Unknown, PeerAgent::Current),
+                    agent: self.fixtures[peer].published.borrow().agent.clone(),
                 };
                 let members = (0..self.fixtures.len()).filter(|peer| *peer != host).map(view).collect();
                 self.fixtures[host].receive(GossipNews::Members(members));

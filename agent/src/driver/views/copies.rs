@@ -47,7 +47,7 @@ impl Driver {
             }
             CopyMessage::Confirm(numbers) => {
                 let Some(peer) =
-                    self.engine.members.peers().iter().find(|peer| can_carry(peer) && peer.address == from)
+                    self.engine.members.peers().iter().find(|peer| peer.is_replica() && peer.address == from)
                 else {
                     return;
                 };
@@ -123,7 +123,7 @@ impl Driver {
     /// Sends one message to each carrier that lacks copies, or `only` to one.
     fn offer_copies(&mut self, now: MonoTime, only: Option<SocketAddr>) {
         let (me, members) = (self.engine.me(), &self.engine.members);
-        let peers = members.peers().iter().filter(|peer| can_carry(peer)).map(|peer| Carrier {
+        let peers = members.peers().iter().filter(|peer| peer.is_replica()).map(|peer| Carrier {
             host: peer.node.as_str(),
             incarnation: peer.incarnation,
             address: Some(peer.address),
@@ -144,10 +144,6 @@ impl Driver {
     fn send_copies(&self, to: SocketAddr, message: CopyMessage) {
         self.engine.outlets.questions.try_send(ToPeers::Copies { to, message }).ok();
     }
-}
-
-fn can_carry(peer: &MemberView) -> bool {
-    peer.is_live() && peer.agent.info().is_some_and(|info| info.reads_tagged_reports)
 }
 
 fn is_about(copy: &IncidentCopy, service: Option<&str>) -> bool {

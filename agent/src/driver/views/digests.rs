@@ -1,4 +1,4 @@
-//! Derives reports from failure digests, for live peers that do not answer: those of an earlier release, or busy ones.
+//! Derives reports from failure digests, for live peers that are too busy to answer.
 //!
 //! A digest has no traffic and no kinds of failure, and only the time in the current state. So views show
 //! the duration of such a host's incident as a lower bound.

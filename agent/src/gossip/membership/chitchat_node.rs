@@ -27,8 +27,8 @@ use crate::gossip::roster::gate::{Echo, Gate};
 use crate::gossip::socket::{ChitchatTransport, SealedSocket};
 use crate::gossip::wire::entry::{
     AGENT, BYE, CLAIMS, DRILL, HOST, KEYS, MARKS, POOL, PROXIES, SETTINGS, SIZE, WAITS, agent_value, checks_key,
-    checks_value, claims_value, digest_key, digest_value, drill_value, host_value, keys_value, override_key,
-    override_value, pings_key, pings_value, pool_value, proxies_value, value_bytes, waits_value,
+    checks_value, claims_value, digest_key, digest_value, drill_value, host_value, keys_value, pings_key, pings_value,
+    pool_value, proxies_value, value_bytes, waits_value,
 };
 use crate::gossip::wire::heartbeat::{HeartbeatPace, HeartbeatSample};
 use crate::seal::{Received, SealedTransport};
@@ -146,12 +146,6 @@ impl ChitchatNode {
                         }
                         Write::Host(status) => state.set(HOST, host_value(status)),
                         Write::Delete(service) => state.delete(&digest_key(service)),
-                        Write::ClusterOverride { cluster_override, held } => {
-                            state.set(
-                                override_key(&cluster_override.subject()),
-                                override_value(cluster_override, pace.stamp(sample, *held)),
-                            );
-                        }
                         Write::Agent(info) => {
                             state.set(AGENT, agent_value(info));
                             if let Some(size) = info.cluster_size {
@@ -168,7 +162,6 @@ impl ChitchatNode {
                         Write::Pool(report) => state.set(POOL, pool_value(report)),
                         Write::Drill(status) => state.set(DRILL, drill_value(status.as_ref())),
                         Write::Checks(list, marks) => state.set(checks_key(*list), checks_value(marks)),
-                        Write::DropOverride(subject) => state.delete(&override_key(subject)),
                     }
                 }
             })

@@ -109,6 +109,10 @@ impl Connectivity<'_> {
                     "sends gossip that this version ({version}) does not understand: run the same release on all hosts"
                 ),
             ),
+            Refusal::TooOld => (
+                "versions_differ",
+                "runs a release that is too old for this cluster: upgrade it to 0.2.5 or later".to_owned(),
+            ),
             Refusal::Unheard => {
                 ("answers_lost", format!("reaches this host but receives no replies: allow UDP from {here} to {from}"))
             }

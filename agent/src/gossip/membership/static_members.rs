@@ -11,7 +11,7 @@ use tokio::time::MissedTickBehavior;
 use tokio_util::sync::CancellationToken;
 
 use crate::core::digest::{ANY_LIFE, Liveness};
-use crate::core::members::{MemberView, PeerAgent};
+use crate::core::members::MemberView;
 use crate::core::name::HostId;
 use crate::gossip::own_pause::InputAge;
 use crate::gossip::peers::PEERS_MAX;
@@ -60,6 +60,6 @@ fn member(peer: &GivenPeer) -> MemberView {
         liveness: Liveness::Live,
         last_contact: Duration::ZERO,
         digests: 0,
-        agent: PeerAgent::Unknown,
+        agent: None,
     }
 }

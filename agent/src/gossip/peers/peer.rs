@@ -11,12 +11,11 @@ use breaker_client::wire::{ProxyKind, ProxyState};
 use super::{NodeRef, NodeValue, NodeVersions};
 use crate::core::calls::spans::aged;
 use crate::core::checks::{CHECKS_MAX, Mark, Pings};
-use crate::core::cluster::overrides::{ClusterOverride, LEGACY_OVERRIDES_MAX, Subject};
 use crate::core::cluster::peers::Channel;
 use crate::core::digest::{FailureDigest, HostStatus, Liveness, PeerReport};
 use crate::core::drill::DrillStatus;
 use crate::core::fleet::RegionReport;
-use crate::core::members::{AgentInfo, MemberView, PeerAgent};
+use crate::core::members::{AgentInfo, MemberView};
 use crate::core::name::{HostId, ServiceName};
 use crate::core::time::MonoTime;
 use crate::core::warnings::Waits;
@@ -37,12 +36,10 @@ pub(super) struct Peer {
     pub(super) first_seen: MonoTime,
     pub(super) liveness: Liveness,
     pub(super) status: Option<HostStatus>,
-    agent: PeerAgent,
+    agent: Option<AgentInfo>,
     cluster_size: Option<usize>,
     /// The services that it publishes failure digests for. The driver keeps their contents.
     pub(super) digests: BTreeMap<ServiceName, LatestDigest>,
-    /// Overrides not yet delivered to the driver, and when they were read.
-    pub(super) overrides: BTreeMap<Subject, (ClusterOverride, MonoTime)>,
     /// Its settings that should be the same on all hosts.
     pub(super) settings: Option<Arc<str>>,
     pub(super) keys: Option<KeyringStatus>,
@@ -94,8 +91,6 @@ pub(super) struct ReadContext {
 pub(super) enum PeerChange {
     Host,
     Digest(ServiceName),
-    /// An override that it relays.
-    ClusterOverride(Subject),
     Keys,
     Pings(ServiceName),
     /// What it pings.
@@ -124,10 +119,9 @@ impl Peer {
             first_seen: now,
             liveness: Liveness::Silent,
             status: None,
-            agent: PeerAgent::Unknown,
+            agent: None,
             cluster_size: None,
             digests: BTreeMap::new(),
-            overrides: BTreeMap::new(),
             settings: None,
             keys: None,
             pings: BTreeMap::new(),
@@ -167,20 +161,9 @@ impl Peer {
                     let digest = FailureDigest { spans, ..digest };
                     changed.extend(self.take(PendingDigest { digest, age, read: reading.now }, counters));
                 }
-                Ok(KeyValue::ClusterOverride { cluster_override, stamp })
-                    if self.overrides.len() < LEGACY_OVERRIDES_MAX =>
-                {
-                    let cluster_override = ClusterOverride { age: stamp.age(reading.heartbeat), ..cluster_override };
-                    changed.insert(PeerChange::ClusterOverride(cluster_override.subject()));
-                    self.overrides.insert(cluster_override.subject(), (cluster_override, reading.now));
-                }
-                Ok(KeyValue::ClusterOverride { .. }) => counters.gossip_beyond_limits.one(),
-                Ok(KeyValue::Agent(info)) => self.agent = PeerAgent::Current(info),
+                Ok(KeyValue::Agent(info)) => self.agent = Some(info),
                 Ok(KeyValue::ClusterSize(size)) => self.cluster_size = Some(size),
                 Ok(KeyValue::Host(status)) => {
-                    if self.agent == PeerAgent::Unknown {
-                        self.agent = PeerAgent::Legacy;
-                    }
                     self.status = Some(status);
                     changed.insert(PeerChange::Host);
                 }
@@ -264,10 +247,7 @@ impl Peer {
             liveness: self.liveness,
             last_contact: self.silence(now),
             digests: self.digests.len(),
-            agent: match self.agent.clone() {
-                PeerAgent::Current(info) => PeerAgent::Current(AgentInfo { cluster_size: self.cluster_size, ..info }),
-                other => other,
-            },
+            agent: self.agent.clone().map(|info| AgentInfo { cluster_size: self.cluster_size, ..info }),
         }
     }
 
@@ -314,16 +294,6 @@ impl Peer {
             .chain(waits)
             .chain((!self.claims.is_empty()).then_some(PeerChange::Claims))
             .chain(drill)
-    }
-
-    /// Returns the undelivered override for a subject, if any.
-    pub(super) fn overridden(&self, node: &HostId, subject: &Subject, now: MonoTime) -> Option<GossipNews> {
-        let (cluster_override, read) = self.overrides.get(subject)?;
-        let age = cluster_override.age.saturating_add(now.since(*read));
-        Some(GossipNews::Override {
-            relay: node.clone(),
-            cluster_override: Box::new(ClusterOverride { age, ..cluster_override.clone() }),
-        })
     }
 
     /// Updates the liveness. A peer that has left cannot return in the same incarnation.

@@ -3,7 +3,6 @@
 use proptest::prelude::*;
 
 use super::*;
-use crate::core::cluster::overrides::Command;
 use crate::core::name::HostId;
 
 fn service(name: &str) -> ServiceName {
@@ -36,12 +35,8 @@ fn writes(publisher: &mut Publisher, now: MonoTime) -> Vec<String> {
         Write::Digest { digest, .. } => digest.service.to_string(),
         Write::Delete(service) => format!("-{service}"),
         Write::Host(_) => "host".to_owned(),
-        Write::ClusterOverride { cluster_override, .. } => {
-            format!("{} {}", cluster_override.service, cluster_override.number)
-        }
         Write::Settings(_) => "settings".to_owned(),
         Write::Keys(_) => "keys".to_owned(),
-        Write::DropOverride(subject) => format!("-{}", subject.service),
         Write::Pings(service, pings) => format!("{service} {}", pings.map_or(0, |pings| pings.failed)),
         Write::Proxies(_) => "proxies".to_owned(),
         Write::Pool(_) => "pool".to_owned(),
@@ -230,38 +225,4 @@ proptest! {
         let truth: Vec<_> = last.digests.values().map(|digest| (digest.service.clone(), digest.state, digest.failed)).collect();
         prop_assert_eq!(told, truth);
     }
-}
-
-#[test]
-fn an_operators_word_goes_first_and_once_until_there_is_a_newer_one() {
-    let mut publisher = publisher();
-    let cluster_override = |number| ClusterOverride {
-        service: ServiceName::parse("pay").unwrap(),
-        number,
-        host: HostId::new("a"),
-        uid: 0,
-        command: Command::ForceOpen,
-        reason: None,
-        age: Duration::ZERO,
-        lasting: None,
-        is_expired: false,
-        issued_ms: None,
-        is_estimated: false,
-        is_recursive: false,
-    };
-    let with = |overrides: Vec<ClusterOverride>| Published {
-        overrides: overrides
-            .into_iter()
-            .map(|cluster_override| (cluster_override.subject(), cluster_override))
-            .collect(),
-        ..[digest("x", StateKind::Open, 1)].into_iter().collect()
-    };
-    publisher.want(&with(vec![cluster_override(1)]), at(0));
-    assert_eq!(writes(&mut publisher, at(0))[0], "pay 1");
-    publisher.want(&with(vec![cluster_override(1)]), at(9_000));
-    assert!(!writes(&mut publisher, at(9_000)).contains(&"pay 1".to_owned()));
-    publisher.want(&with(vec![cluster_override(2)]), at(20_000));
-    assert_eq!(writes(&mut publisher, at(20_000))[0], "pay 2");
-    publisher.want(&with(Vec::new()), at(30_000));
-    assert_eq!(writes(&mut publisher, at(30_000))[0], "-pay");
 }

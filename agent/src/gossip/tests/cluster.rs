@@ -256,7 +256,7 @@ impl Seen {
                 let key = (host.as_str().to_owned(), digest.service.clone());
                 self.heard.insert(key, Report { incarnation, age, digest });
             }
-            GossipNews::Override { .. } | GossipNews::Replication { .. } | GossipNews::Keys { .. } => {}
+            GossipNews::Replication { .. } | GossipNews::Keys { .. } => {}
             GossipNews::Pings { .. }
             | GossipNews::Checks { .. }
             | GossipNews::Proxies { .. }

@@ -1,6 +1,6 @@
 //! The wire format of what an agent publishes about itself: a value of the state plane, validated once when read.
 //!
-//! An agent writes it before its host status. A peer with a host status and without this value is of an older release.
+//! An agent writes it before its host status, because 0.2.5 takes a peer that has only the latter for an older release.
 
 use std::sync::Arc;
 
@@ -13,8 +13,8 @@ use crate::core::members::AgentInfo;
 pub(crate) struct WireAgent {
     full_name: Option<String>,
     overrides: u64,
-    /// Bit 0: drills are allowed; bit 1: the last save failed; bit 2: it is a gateway; bit 3: it reads tagged reports.
-    /// Bit 5: it awaits hosts; bit 6: it misses no hosts; bit 7: it misses some. Other bits are ignored.
+    /// Bit 0: drills are allowed; bit 1: the last save failed; bit 2: it is a gateway; bit 3: always set, or 0.2.5 would
+    /// send no tagged reports. Bit 5: it awaits hosts; bit 6: it misses no hosts; bit 7: it misses some. Others are ignored.
     flags: u8,
     clock_skew_s: i64,
 }
@@ -27,9 +27,9 @@ impl WireAgent {
             flags: u8::from(info.allows_drills)
                 | u8::from(info.is_unsaved) << 1
                 | u8::from(info.is_gateway) << 2
-                | u8::from(info.reads_tagged_reports) << 3
+                | 1 << 3
                 | u8::from(info.awaits_hosts) << 5
-                | info.misses_hosts.map_or(0, |misses| if misses { 128 } else { 64 }),
+                | if info.misses_hosts { 128 } else { 64 },
             clock_skew_s: info.clock_skew_s,
         }
     }
@@ -46,9 +46,8 @@ impl WireAgent {
             allows_drills,
             is_unsaved,
             is_gateway,
-            reads_tagged_reports: flags & 8 != 0,
             awaits_hosts: flags & 32 != 0,
-            misses_hosts: (flags & (64 | 128) != 0).then_some(flags & 128 != 0),
+            misses_hosts: flags & 128 != 0,
             cluster_size: None,
             clock_skew_s,
         })

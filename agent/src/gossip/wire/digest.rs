@@ -25,7 +25,7 @@ use crate::core::recovery::ramp::{DELAY_CLASSES, Delays};
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Malformed;
 
-/// The byte of flags is full, and released agents reject a longer digest. No judgement of 0.1.0 has this many callers.
+/// The byte of flags is full, and 0.2.5 rejects a longer digest. So these values stand for two more flags.
 const TOLERATING: (u32, bool, u8) = (u16::MAX as u32, false, 0);
 const THAWED: (u32, bool, u8) = (u16::MAX as u32, true, 0);
 
@@ -41,7 +41,7 @@ pub(crate) struct WireDigest {
     /// Calls and failures of each span beyond those of the next shorter one.
     more: [(u32, u32); SPANS],
     participation: Option<WireParticipation>,
-    /// [`TOLERATING`] or [`THAWED`]. Agents of 0.1.0 send the basis of their judgement here, which nothing uses.
+    /// [`TOLERATING`] or [`THAWED`].
     extension: Option<(u32, bool, u8)>,
     demand: u32,
     ramp: Option<WireRamp>,
@@ -243,7 +243,7 @@ fn bits(flags: Flags) -> u8 {
         .sum()
 }
 
-/// Earlier releases ignore the bits that they do not know.
+/// Readers ignore the bits that they do not know.
 fn flags_of(bits: u8, extension: Option<(u32, bool, u8)>) -> Flags {
     let is_set = |bit: u8| bits & 1 << bit != 0;
     Flags {

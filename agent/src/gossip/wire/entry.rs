@@ -4,8 +4,6 @@
 //! d/SERVICE        a failure digest: base64 of bincode, at most DIGEST_VALUE_MAX characters
 //! agent            the checksum of its override register, and its own condition
 //! size             the size of the cluster that it expects, in decimal; `agent` cannot gain a field
-//! o/SERVICE        a cluster-wide override, for agents without the register
-//! deploy/SERVICE   the service is being deployed, likewise
 //! host             the host's status: base64 of bincode, at most HOST_VALUE_MAX characters
 //! settings         settings that should match on all hosts, as readable text
 //! keys             the agent's gossip keys, and changes to them
@@ -38,10 +36,8 @@ use super::fleet::WirePool;
 use super::heartbeat::{Stamp, WireStamp};
 use super::host_status::{RoundedStatus, WireHost};
 use super::keys::WireKeys;
-use super::overrides::WireOverride;
 use super::pings::{LISTS_MAX, WirePings, marks};
 use crate::core::checks::{Mark, Pings};
-use crate::core::cluster::overrides::{ClusterOverride, Subject};
 use crate::core::digest::{FailureDigest, HostStatus};
 use crate::core::drill::DrillStatus;
 use crate::core::fleet::RegionReport;
@@ -57,11 +53,6 @@ pub enum KeyValue {
     /// A failure digest, and when it was written.
     Digest {
         digest: FailureDigest,
-        stamp: Stamp,
-    },
-    /// A cluster-wide override, and when it was written.
-    ClusterOverride {
-        cluster_override: ClusterOverride,
         stamp: Stamp,
     },
     Agent(AgentInfo),
@@ -134,18 +125,7 @@ impl KeyValue {
                 let DigestValue { content, stamp } = read(value, DIGEST_VALUE_MAX)?;
                 Ok(Self::Digest { digest: content.into_digest(service)?, stamp: stamp.into() })
             }
-            _ => match override_of(key) {
-                None => Ok(Self::Unknown),
-                Some(subject) => {
-                    let (cluster_override, stamp) =
-                        read::<WireOverride>(value, OVERRIDE_VALUE_MAX)?.into_override(subject.service.clone())?;
-                    if cluster_override.subject() == subject {
-                        Ok(Self::ClusterOverride { cluster_override, stamp })
-                    } else {
-                        Err(Malformed)
-                    }
-                }
-            },
+            _ => Ok(Self::Unknown),
         }
     }
 }
@@ -153,15 +133,6 @@ impl KeyValue {
 /// Returns the service, if the key is a failure digest's.
 pub(crate) fn service_of(key: &str) -> Option<ServiceName> {
     ServiceName::from_peer(key.strip_prefix(DIGEST_PREFIX)?).ok()
-}
-
-/// Returns the subject, if the key is an override's.
-pub(crate) fn override_of(key: &str) -> Option<Subject> {
-    let (is_deploy, service) = match key.strip_prefix(DEPLOY_PREFIX) {
-        Some(service) => (true, service),
-        None => (false, key.strip_prefix(OVERRIDE_PREFIX)?),
-    };
-    Some(Subject { service: ServiceName::from_peer(service).ok()?, is_deploy })
 }
 
 /// Returns the service, if the key holds ping results.
@@ -208,14 +179,6 @@ pub(crate) fn checks_key(list: usize) -> String {
 /// The value of such a list.
 pub(crate) fn checks_value(list: &[u8]) -> String {
     STANDARD_NO_PAD.encode(list)
-}
-
-pub(crate) fn override_key(Subject { service, is_deploy }: &Subject) -> String {
-    format!("{}{}", if *is_deploy { DEPLOY_PREFIX } else { OVERRIDE_PREFIX }, service.for_peers())
-}
-
-pub(crate) fn override_value(cluster_override: &ClusterOverride, stamp: Stamp) -> String {
-    write(&WireOverride::of(cluster_override, stamp))
 }
 
 pub(crate) fn agent_value(info: &AgentInfo) -> String {
@@ -315,19 +278,12 @@ const SETTINGS_MAX: usize = 400;
 
 const DIGEST_PREFIX: &str = "d/";
 
-const OVERRIDE_PREFIX: &str = "o/";
-
-const DEPLOY_PREFIX: &str = "deploy/";
-
 const PINGS_PREFIX: &str = "p/";
 
 const CHECKS_PREFIX: &str = "checks/";
 
 /// Longest ping results in base64: four numbers.
 const PINGS_VALUE_MAX: usize = 28;
-
-/// Longest override in base64: the longest reason and host, plus numbers.
-const OVERRIDE_VALUE_MAX: usize = 500;
 
 /// Longest digest in base64: 300 bytes; with the largest numbers there are it takes 190.
 pub(crate) const DIGEST_VALUE_MAX: usize = 400;

@@ -21,7 +21,7 @@ pub(crate) struct WireInstances {
     rest: WireCounts,
 }
 
-/// A message of its own, which agents of 0.2.2 drop.
+/// A message of its own.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct WireFaults {
     host: String,
@@ -29,7 +29,7 @@ pub(crate) struct WireFaults {
     listed: Vec<(String, WireCounts)>,
 }
 
-/// A message of its own, which agents of 0.2.3 drop.
+/// A message of its own.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct WireLatestCalls {
     host: String,

@@ -1,5 +1,4 @@
-//! The wire formats of cluster-wide overrides, validated once when read: the register's messages on the query plane, and
-//! the values on the state plane that agents without the register use.
+//! The wire format of the override register's messages, validated once when read.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,34 +7,20 @@ use breaker_client::wire::Action;
 use serde::{Deserialize, Serialize};
 
 use super::digest::{Malformed, is_valid_name, millis};
-use super::heartbeat::{Stamp, WireStamp};
 use crate::core::cluster::overrides::{ClusterOverride, Replication, SHARD_MAX, SHARDS, ShardState, Subject};
 use crate::core::name::{HostId, ServiceName};
 use crate::core::time::MonoTime;
 use crate::override_wire;
 
-/// An override on the state plane, without its service, and when it was written.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct WireOverride {
-    fields: OverrideFields,
-    stamp: WireStamp,
-}
-
-#[derive(Clone, Debug, Serialize, Deserialize)]
-struct OverrideFields {
+#[derive(Serialize, Deserialize)]
+pub(crate) struct WireEntry {
+    service: String,
     number: u64,
     host: String,
     uid: u32,
     command: Action,
     reason: Option<String>,
     lasting_ms: Option<u64>,
-}
-
-/// An override in a message of the register.
-#[derive(Serialize, Deserialize)]
-pub(crate) struct WireEntry {
-    service: String,
-    fields: OverrideFields,
     age_ms: u64,
     is_expired: bool,
     issued_ms: Option<u64>,
@@ -49,7 +34,6 @@ pub(crate) enum WireReplication {
     Confirm { host: String, service: String, is_deploy: bool, number: u64, is_applied: bool },
     Compare { sent_ns: u64, checksums: Vec<u64> },
     Differences { host: String, sent_ns: u64, clock_ms: u64, shards: Vec<WireShard<WireEntry>> },
-    // Agents up to 0.2.1 ignore the following ones.
     RecursivePush { cluster_override: WireEntry, cluster_ms: u64 },
     RecursiveDifferences { host: String, sent_ns: u64, clock_ms: u64, shards: Vec<WireShard<(WireEntry, bool)>> },
 }
@@ -57,91 +41,47 @@ pub(crate) enum WireReplication {
 /// A shard's index, horizon and entries.
 type WireShard<E> = (usize, u64, Vec<E>);
 
-impl WireOverride {
-    pub(crate) fn of(cluster_override: &ClusterOverride, stamp: Stamp) -> Self {
-        Self { fields: OverrideFields::of(cluster_override), stamp: stamp.into() }
-    }
-
-    /// Validates and decodes the override and its stamp.
-    pub(crate) fn into_override(self, service: ServiceName) -> Result<(ClusterOverride, Stamp), Malformed> {
-        Ok((self.fields.into_override(service)?, self.stamp.into()))
-    }
-}
-
-impl OverrideFields {
-    fn of(cluster_override: &ClusterOverride) -> Self {
-        Self {
-            number: cluster_override.number,
-            host: cluster_override.host.to_string(),
-            uid: cluster_override.uid,
-            command: override_wire::written(cluster_override.command),
-            reason: cluster_override.reason.as_deref().map(str::to_owned),
-            lasting_ms: cluster_override.lasting.map(millis),
-        }
-    }
-
-    fn into_override(self, service: ServiceName) -> Result<ClusterOverride, Malformed> {
-        let Self { number, host, uid, command, reason, lasting_ms } = self;
-        let is_plain = |text: &String| text.len() <= REASON_MAX && !text.chars().any(char::is_control);
-        if !reason.as_ref().is_none_or(is_plain) {
-            return Err(Malformed);
-        }
-        Ok(ClusterOverride {
-            service,
-            number,
-            host: host_id(&host)?,
-            uid,
-            command: override_wire::read(command),
-            reason: reason.map(Arc::from),
-            age: Duration::ZERO,
-            lasting: lasting_ms.map(Duration::from_millis),
-            is_expired: false,
-            issued_ms: None,
-            is_estimated: false,
-            is_recursive: false,
-        })
-    }
-}
-
 impl WireEntry {
-    fn of(cluster_override: &ClusterOverride) -> Self {
-        let (service, fields) =
-            (cluster_override.service.for_peers().into_owned(), OverrideFields::of(cluster_override));
-        let ClusterOverride { is_expired, issued_ms, is_estimated, .. } = *cluster_override;
-        Self { service, fields, age_ms: millis(cluster_override.age), is_expired, issued_ms, is_estimated }
+    fn of(entry: &ClusterOverride) -> Self {
+        Self {
+            service: entry.service.for_peers().into_owned(),
+            number: entry.number,
+            host: entry.host.to_string(),
+            uid: entry.uid,
+            command: override_wire::written(entry.command),
+            reason: entry.reason.as_deref().map(str::to_owned),
+            lasting_ms: entry.lasting.map(millis),
+            age_ms: millis(entry.age),
+            is_expired: entry.is_expired,
+            issued_ms: entry.issued_ms,
+            is_estimated: entry.is_estimated,
+        }
     }
 
     fn into_override(self, is_recursive: bool) -> Result<ClusterOverride, Malformed> {
-        let Self { service, fields, age_ms, is_expired, issued_ms, is_estimated } = self;
+        let is_plain = |text: &String| text.len() <= REASON_MAX && !text.chars().any(char::is_control);
+        if !self.reason.as_ref().is_none_or(is_plain) {
+            return Err(Malformed);
+        }
         Ok(ClusterOverride {
-            age: Duration::from_millis(age_ms),
-            is_expired,
-            issued_ms,
-            is_estimated,
+            service: service_name(&self.service)?,
+            number: self.number,
+            host: host_id(&self.host)?,
+            uid: self.uid,
+            command: override_wire::read(self.command),
+            reason: self.reason.map(Arc::from),
+            age: Duration::from_millis(self.age_ms),
+            lasting: self.lasting_ms.map(Duration::from_millis),
+            is_expired: self.is_expired,
+            issued_ms: self.issued_ms,
+            is_estimated: self.is_estimated,
             is_recursive,
-            ..fields.into_override(service_name(&service)?)?
         })
     }
 }
 
 impl WireReplication {
-    /// The forms in which a message is sent. Shards with a recursive override also go in the form that all agents read.
-    /// Its push does not, so an agent that applies it to the service alone never confirms it.
-    pub(crate) fn forms(message: Replication) -> impl Iterator<Item = Self> {
-        let recursive = match &message {
-            Replication::Differences { host, sent, clock_ms, shards }
-                if shards.iter().flat_map(|shard| &shard.overrides).any(|entry| entry.is_recursive) =>
-            {
-                let shards = write_shards(shards, |entry| (WireEntry::of(entry), entry.is_recursive));
-                let (host, sent_ns) = (host.to_string(), sent.as_nanos());
-                Some(Self::RecursiveDifferences { host, sent_ns, clock_ms: *clock_ms, shards })
-            }
-            _ => None,
-        };
-        recursive.into_iter().chain([Self::of(message)])
-    }
-
-    fn of(message: Replication) -> Self {
+    pub(crate) fn of(message: Replication) -> Self {
         match message {
             Replication::Push { cluster_override, cluster_ms } if cluster_override.is_recursive => {
                 Self::RecursivePush { cluster_override: WireEntry::of(&cluster_override), cluster_ms }
@@ -159,6 +99,12 @@ impl WireReplication {
                 }
             }
             Replication::Compare { sent, checksums } => Self::Compare { sent_ns: sent.as_nanos(), checksums },
+            Replication::Differences { host, sent, clock_ms, shards }
+                if shards.iter().flat_map(|shard| &shard.overrides).any(|entry| entry.is_recursive) =>
+            {
+                let shards = write_shards(&shards, |entry| (WireEntry::of(entry), entry.is_recursive));
+                Self::RecursiveDifferences { host: host.to_string(), sent_ns: sent.as_nanos(), clock_ms, shards }
+            }
             Replication::Differences { host, sent, clock_ms, shards } => Self::Differences {
                 host: host.to_string(),
                 sent_ns: sent.as_nanos(),
@@ -271,7 +217,7 @@ mod tests {
             Replication::Compare { sent, checksums: vec![u64::MAX; SHARDS] },
             Replication::Differences { host, sent, clock_ms: u64::MAX, shards },
         ] {
-            let bytes = encode(&WireReplication::forms(message.clone()).next().unwrap());
+            let bytes = encode(&WireReplication::of(message.clone()));
             assert!(bytes.len() < MESSAGE_MAX - 16, "{}", bytes.len());
             assert_eq!(decode::<WireReplication>(&bytes).and_then(WireReplication::into_message), Ok(message));
         }

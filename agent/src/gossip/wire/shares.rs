@@ -1,4 +1,4 @@
-//! The wire format of a host's reports on rate limits. Agents of 0.2.4 drop it.
+//! The wire format of a host's reports on rate limits.
 
 use std::time::Duration;
 

@@ -50,7 +50,6 @@ struct Sending<'a> {
 }
 
 /// The fields of a line, with `-` for those without a value.
-#[derive(Default)]
 struct Record<'a> {
     cluster: &'a str,
     permit: &'a str,
@@ -97,7 +96,7 @@ impl LineReader {
         let [kind, cluster, permit, host, status, grpc, flags, details, header_ms, total_ms, retry_after, wanted] =
             *fields.as_slice()
         else {
-            return read_with_bars(line);
+            return None;
         };
         let sending = Sending::parse(wanted).unwrap_or_default();
         let sent_ms = sending.sent_ms.unwrap_or(0);
@@ -172,7 +171,7 @@ impl LineReader {
 }
 
 impl<'a> Sending<'a> {
-    /// Parses the last field of a line. Returns `None` for the configurations of earlier releases, which lack these values.
+    /// Parses the last field of a line. Returns `None` if a tab in one of the caller's headers has shifted its values.
     fn parse(field: &'a str) -> Option<Self> {
         let mut parts = field.split('\t');
         let is_upgrade = !parts.next()?.starts_with('-');
@@ -201,15 +200,6 @@ fn is_unlogged_upstream(details: &str) -> bool {
     ["response_timeout", "stream_idle_timeout", "max_duration_timeout"].contains(&details)
         || details.starts_with("downstream_")
         || details.ends_with(".remote_reset")
-}
-
-/// Parses the format without periodic lines: `cluster|permit|host|status|gRPC status|flags|header ms|total ms`. The
-/// cluster may contain `|`, as Istio's do.
-fn read_with_bars(line: &str) -> Option<Vec<LogEntry>> {
-    let fields: Vec<&str> = line.rsplitn(8, '|').collect();
-    let [total_ms, header_ms, flags, grpc, status, host, permit, cluster] = *fields.as_slice() else { return None };
-    Record { cluster, permit, host, status, grpc, flags, header_ms, total_ms, retry_after: "-", ..Record::default() }
-        .entries(false, false)
 }
 
 impl Record<'_> {

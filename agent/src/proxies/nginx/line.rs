@@ -4,8 +4,6 @@
 //! guarded one appends its service to `$breaker_calls`, and each that proxies appends a group of attempts to the
 //! `$upstream_…` variables.
 //!
-//! A line with `|` between its fields comes from a configuration that asks the agent with `auth_request`.
-//!
 //! Uploads that their callers cancel or stop do not count, including gRPC streams that sent 4 KiB without a response. A
 //! stream that sent less may have been waiting for a response, so it counts as abandoned. If the service stops reading,
 //! `proxy_send_timeout` makes that a timeout.
@@ -15,7 +13,7 @@ use std::time::Duration;
 
 use crate::core::name::ServiceName;
 use crate::core::proxy::{Target, WatchedCall};
-use crate::mail::{PermittedCall, ProxiedCalls};
+use crate::mail::ProxiedCalls;
 use crate::proxies::attempt::Attempt;
 use crate::proxies::log_batch::{LogEntry, REJECTION_UPSTREAM, report, unescaped};
 use crate::proxies::uploads::is_grpc_upload;
@@ -51,7 +49,7 @@ pub fn read(datagram: &str, mut on_alias: impl FnMut(&str, &ServiceName)) -> Opt
         let is_valid = request.len() <= REQUEST_MAX;
         return is_valid.then(|| service_of(service).map(start).map(LogEntry::Started).into_iter().collect());
     }
-    let Some(line) = line.strip_prefix("end\t") else { return read_asked(line) };
+    let line = line.strip_prefix("end\t")?;
     let [request, calls, addresses, statuses, header_times, response_times, grpc_status, retry_after] = fields(line)?;
     let mut parts = calls.split(ESCAPED_TAB);
     let is_uploading = parts.next().is_some_and(is_uploading);
@@ -90,35 +88,10 @@ fn is_rejection(addresses: &str) -> bool {
     addresses.is_empty() || addresses.contains(REJECTION_UPSTREAM)
 }
 
-/// Reads `STATUS/BYTES OF A GRPC REQUEST`, which earlier configurations lack. nginx logs 499 only for a complete request,
+/// Reads `STATUS/BYTES OF A GRPC REQUEST`. nginx logs 499 only for a complete request,
 /// and one of these statuses for a body that breaks off, stalls or grows too large.
 fn is_uploading(request: &str) -> bool {
     matches!(request.split_once('/'), Some(("400" | "408" | "413", bytes)) if bytes.parse().ok().is_none_or(is_grpc_upload))
-}
-
-/// Parses `service|permit|addresses|statuses|header times|response times`. The service may contain `|`.
-fn read_asked(line: &str) -> Option<Vec<LogEntry>> {
-    let fields: Vec<&str> = line.trim_end().rsplitn(6, '|').collect();
-    let [response_times, header_times, statuses, addresses, permit, service] = *fields.as_slice() else { return None };
-    let service = ServiceName::fitted(&unescaped(service))?;
-    let upstreams = Upstreams {
-        addresses,
-        statuses,
-        header_times,
-        response_times,
-        grpc_status: "-",
-        retry_after: "-",
-        is_uploading: false,
-    };
-    let groups = (0..).map_while(|index| upstreams.group(index));
-    let attempts = groups.flat_map(|group| group.attempts(&service));
-    if matches!(permit, "" | "-") {
-        return Some(attempts.map(LogEntry::Passed).collect());
-    }
-    // Without an attempt the call did not happen, so its permit is released.
-    let unused = || ProxiedCalls::one(Target::new(&service, None), Attempt::NotForwarded.report());
-    let call = attempts.last().unwrap_or_else(unused);
-    Some(vec![LogEntry::Permitted(PermittedCall { permit: permit.parse().ok()?, call, is_repeat: false })])
 }
 
 impl<'a> Upstreams<'a> {

@@ -159,7 +159,7 @@ proptest! {
     ) {
         let [a, mut b] = End::met(Some(&key(1)));
         let mut rng = StdRng::seed_from_u64(1);
-        for (counter, (plane, rest)) in (100..).zip(texts) {
+        for (counter, (plane, rest)) in (header::FIRST_COUNTER + 100..).zip(texts) {
             let text = match plane {
                 None => rest,
                 Some(plane) => {

@@ -174,33 +174,14 @@ fn a_removed_directory_is_an_error_until_it_is_back() {
 }
 
 #[test]
-fn an_ended_override_is_removed_from_the_file_for_a_rollback() {
-    for restarts in [false, true] {
-        let folder = Folder::new();
-        fs::write(folder.state(), first_format_file()).unwrap();
-        let (mut store, loaded) = folder.open();
-        let mut saved = loaded.saved.unwrap();
-        save(&mut store, &saved).unwrap();
-        if restarts {
-            drop(store);
-            store = folder.open().0;
-        }
-        saved.services[1].held = None;
-        saved.shards[0] = SavedShard::default();
-        save(&mut store, &saved).unwrap();
-        assert_eq!(first_format::read(File::open(with_suffix(&folder.state(), ".v1")).unwrap()).unwrap(), saved);
-    }
-}
-
-#[test]
-fn format_1_migrates_whole_and_stays_beside_the_new_file() {
+fn format_1_migrates_whole() {
     let folder = Folder::new();
     fs::write(folder.state(), first_format_file()).unwrap();
     let (mut store, loaded) = folder.open();
     let saved = loaded.saved.unwrap();
     save(&mut store, &saved).unwrap();
     drop(store);
-    assert_eq!(fs::read_to_string(folder.0.path().join("agent.state.v1")).unwrap(), first_format_file());
+    assert!(!is_first_format(&mut File::open(folder.state()).unwrap()).unwrap());
     let mut migrated = folder.open().1.saved.unwrap();
     migrated.services.reverse();
     assert_eq!(migrated, saved);

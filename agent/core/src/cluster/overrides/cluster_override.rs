@@ -104,8 +104,7 @@ impl ClusterOverride {
         self.host.as_str().strip_prefix(FLEET_PREFIX)
     }
 
-    /// The higher stamp wins. The other fields only break ties, in the same way on all hosts. Agents up to 0.2.1 relay
-    /// a recursive override as a plain one, which must lose.
+    /// The higher stamp wins. The other fields only break ties, in the same way on all hosts.
     pub(super) fn rank(&self) -> (u64, &HostId, Command, Option<Duration>, bool) {
         (self.number, &self.host, self.command, self.lasting, self.is_recursive)
     }

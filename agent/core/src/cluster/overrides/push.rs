@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use super::cluster_override::{ClusterOverride, Subject};
-use crate::members::{MemberView, PeerAgent};
+use crate::members::MemberView;
 use crate::name::HostId;
 use crate::time::MonoTime;
 
@@ -20,7 +20,7 @@ pub struct Push {
 
 impl Push {
     pub fn new(now: MonoTime, pushed: ClusterOverride, members: &[MemberView]) -> Self {
-        let peers = members.iter().filter(|peer| peer.is_live() && peer.agent != PeerAgent::Legacy);
+        let peers = members.iter().filter(|peer| peer.is_live());
         let unanswered = peers.map(|peer| (peer.node.clone(), peer.address)).collect();
         Self { pushed, issued: now, unanswered, applied: BTreeSet::new(), next_attempt: now }
     }

@@ -50,7 +50,7 @@ impl Replicator {
             return None;
         }
         let checksum = register.checksum();
-        let differs = |peer: &&MemberView| peer.agent.info().is_some_and(|info| info.overrides != checksum);
+        let differs = |peer: &&MemberView| peer.agent.as_ref().is_some_and(|info| info.overrides != checksum);
         let peers: Vec<&MemberView> = members.iter().filter(|peer| peer.is_replica()).filter(differs).collect();
         (!peers.is_empty()).then(|| peers[rng.next_u32() as usize % peers.len()].address)
     }

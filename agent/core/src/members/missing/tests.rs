@@ -4,11 +4,10 @@
 use std::ops::Range;
 
 use super::*;
-use crate::members::{AgentInfo, PeerAgent};
+use crate::members::AgentInfo;
 
 fn member(word: &str) -> MemberView {
     let (name, mark) = word.split_at(1);
-    let misses_hosts = ["+", "-"].contains(&mark).then_some(mark == "-");
     MemberView {
         node: HostId::new(name),
         zone: None,
@@ -21,7 +20,11 @@ fn member(word: &str) -> MemberView {
         },
         last_contact: Duration::ZERO,
         digests: 0,
-        agent: PeerAgent::Current(AgentInfo { is_gateway: mark == "*", misses_hosts, ..AgentInfo::default() }),
+        agent: ["*", "+", "-"].contains(&mark).then(|| AgentInfo {
+            is_gateway: mark == "*",
+            misses_hosts: mark == "-",
+            ..AgentInfo::default()
+        }),
     }
 }
 
@@ -90,13 +93,13 @@ fn missed_by_survivors(lives: &[Range<u64>]) -> Vec<usize> {
             let is_known = |peer: &usize| *peer != me && lives[*peer].start < second && lives[*peer].end > life.start;
             let view = |peer: usize| MemberView {
                 liveness: if second < lives[peer].end + 4 { Liveness::Live } else { Liveness::Silent },
-                agent: PeerAgent::Current(published[peer].clone()),
+                agent: Some(published[peer].clone()),
                 ..member(&char::from(b'a' + peer as u8).to_string())
             };
             let ((missing, members, info), now) = (&mut agents[me], uptime(life, second));
             let before = std::mem::replace(members, (0..lives.len()).filter(is_known).map(view).collect());
             missing.update(now, &before, members);
-            (info.misses_hosts, info.cluster_size) = (Some(missing.any(now)), missing.cluster_size(now));
+            (info.misses_hosts, info.cluster_size) = (missing.any(now), missing.cluster_size(now));
         }
     }
     let survivors = agents.iter().zip(lives).filter(|(_, life)| life.end == END);

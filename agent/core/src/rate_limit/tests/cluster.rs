@@ -8,7 +8,7 @@ use rand::{RngExt, SeedableRng};
 
 use crate::calls::wait::WaitClass;
 use crate::digest::Liveness;
-use crate::members::{MemberView, PeerAgent};
+use crate::members::MemberView;
 use crate::name::{HostId, ServiceName};
 use crate::policy::{RateLimit, Scope};
 use crate::rate_limit::{CallEvent, RateLimits, Reporter};
@@ -167,7 +167,7 @@ impl Cluster {
                     liveness: if last_contact < Duration::from_secs(3) { Liveness::Live } else { Liveness::Silent },
                     last_contact,
                     digests: 0,
-                    agent: PeerAgent::Unknown,
+                    agent: None,
                 }
             };
             let members: Vec<_> = (0..count).filter(|peer| *peer != index).map(member).collect();

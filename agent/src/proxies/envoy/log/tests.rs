@@ -131,21 +131,8 @@ fn latency_includes_the_wait_for_a_connection_but_not_the_upload() {
 }
 
 #[test]
-fn the_format_with_bars_is_still_read() {
-    let counted = |rest: &str| {
-        LineReader::default()
-            .read(&format!("outbound|80||pay|{rest}"))
-            .unwrap()
-            .into_iter()
-            .map(describe)
-            .collect::<Vec<_>>()
-    };
-    assert_eq!(counted("-|10.0.0.5:80|200|14|-|3|3"), ["Failure"]);
-    assert_eq!(counted("-|10.0.0.5:80|0|-|-|-|1002"), ["Abandoned"]);
-    assert_eq!(counted("47|10.0.0.5:80|504|-|UT|-|1003"), ["47 Timeout"]);
-    assert_eq!(counted("47|-|503|-|UH|-|0"), ["47 Cancelled"]);
-    assert!(counted("-|-|429|-|UAEX|-|0").is_empty());
-    for line in ["", "|", "GET / HTTP/1.1", "payments|-|-|99999|-|-|1|1"] {
+fn other_lines_are_rejected() {
+    for line in ["", "|", "GET / HTTP/1.1", "payments|-|10.0.0.5:80|200|-|-|3|3"] {
         assert_eq!(LineReader::default().read(line), None, "{line}");
     }
 }

@@ -13,10 +13,9 @@ fn summary(line: &str) -> Vec<String> {
     let attempt = |one: &ProxiedCalls| format!("{} {:?}", one.target.name(), one.call.outcome);
     let describe = |entry: LogEntry| match entry {
         LogEntry::Passed(one) => Some(attempt(&one)),
-        LogEntry::Permitted(PermittedCall { permit, call, .. }) => Some(format!("permit {permit}: {}", attempt(&call))),
         LogEntry::Gated(service) => Some(format!("{} refused", service?)),
         LogEntry::Started(call) => Some(format!("{} started, stream: {}", call.service, call.is_stream)),
-        LogEntry::Waiting(..) | LogEntry::Delayed(_) => panic!("nginx does not log waiting calls"),
+        LogEntry::Waiting(..) | LogEntry::Delayed(_) | LogEntry::Permitted(_) => panic!("only Envoy logs {entry:?}"),
         LogEntry::Ended(call, attempts) => Some(format!("{} ended after {}", call.request, attempts.len())),
     };
     entries(line).unwrap().into_iter().filter_map(describe).collect()
@@ -98,17 +97,8 @@ fn a_fitted_name_is_passed_on_with_its_service() {
 }
 
 #[test]
-fn the_format_of_auth_request_is_still_read() {
-    let retried = "10.0.0.5:80, 10.0.0.6:80|502, 200|-, 0.012|0.000, 0.013";
-    assert_eq!(summary(&format!("a|b||{retried}")), ["a|b/10.0.0.5:80 Failure", "a|b/10.0.0.6:80 Success"]);
-    assert_eq!(summary(&format!("pay|4711|{retried}")), ["permit 4711: pay/10.0.0.6:80 Success"]);
-    assert_eq!(summary("pay|4711|||-|"), ["permit 4711: pay Cancelled"]);
-    assert!(summary("pay|||||").is_empty());
-}
-
-#[test]
 fn other_lines_are_rejected() {
-    for line in ["", "10.0.0.5 - - \"GET / HTTP/1.1\" 200", "pay|x|10.0.0.5:80|200|0.001|0.001", "end\t1", "start\t1"] {
+    for line in ["", "10.0.0.5 - - \"GET / HTTP/1.1\" 200", "pay|7|10.0.0.5:80|200|0.001|0.001", "end\t1", "start\t1"] {
         assert_eq!(entries(line), None, "{line}");
     }
 }
