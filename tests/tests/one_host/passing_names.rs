@@ -1,7 +1,7 @@
 //! Names that are called once and never again fill the table of services, and push out no history.
 
 use breaker_client::wire::CallReport;
-use breaker_tests::harness::{Agent, policy};
+use breaker_tests::harness::{Agent, policy, wait_for};
 use rustix::process::Signal;
 
 #[test]
@@ -19,9 +19,10 @@ fn incidents_and_totals_survive_floods_before_and_after_a_restart() {
         agent.start_again();
         let incidents = agent.ctl(&["--format", "json", "incidents", "payments"]).well().json();
         assert_eq!(incidents["incidents"].as_array().map(Vec::len), Some(1), "{incidents}");
-        let history = agent.ctl(&["--format", "json", "history", "quiet", "--here"]).well().json();
-        let stretches = history["stretches"].as_array().expect("it has stretches");
-        assert!(stretches.iter().any(|stretch| stretch["figures"]["calls"] == 3), "{history}");
+        wait_for("the quiet service's history", || {
+            let history = agent.ctl(&["--format", "json", "history", "quiet", "--here"]).well().json();
+            history["stretches"].as_array()?.iter().any(|stretch| stretch["figures"]["calls"] == 3).then_some(())
+        });
         assert_eq!(agent.connect().status().agent.services, 10_000);
     }
 }
