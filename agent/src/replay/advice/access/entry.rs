@@ -275,10 +275,11 @@ fn inbound_service(record: &Record<'_>) -> Option<(Role, String)> {
     Some((role, [cluster, if host.is_empty() { "" } else { separator }, host].concat()))
 }
 
-/// Returns the instance as the agent names it. The path of a Unix socket is none, because of its slashes.
+/// Returns the instance as the agent names it. A path, credentials or a query can hold a secret, so such a URL is none.
+/// Neither is the path of a Unix socket.
 fn instance_name(logged: &str) -> Option<&str> {
     let address = logged.split_once("://").map_or(logged, |(_, address)| address).trim_end_matches('/');
-    Some(address).filter(|address| !address.contains('/'))
+    Some(address).filter(|address| !address.contains(['/', '@', '?', '#']))
 }
 
 fn time_of(record: &Record<'_>, role: Role) -> Option<u64> {
@@ -292,3 +293,16 @@ fn whole(ms: Option<f64>) -> u32 {
 
 /// Most attempts of one call that are kept. Proxies make two or three.
 const ATTEMPTS_MAX: usize = 16;
+
+#[cfg(test)]
+mod tests {
+    use super::instance_name;
+
+    #[test]
+    fn an_upstream_that_can_hold_a_secret_is_no_instance() {
+        assert_eq!(instance_name("http://10.0.0.5:80/"), Some("10.0.0.5:80"));
+        for logged in ["http://app:secret@api:80", "http://api:80/v3/secret", "http://api:80?secret", "api:80#secret"] {
+            assert_eq!(instance_name(logged), None, "{logged}");
+        }
+    }
+}
