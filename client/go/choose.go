@@ -19,8 +19,11 @@ var ErrNoInstances = WithOutcome(errors.New("breakerd: the list of instances is 
 // failed, these choices prefer another one: the next choice with the same context, the client's next choice, and a
 // retry after [Retries.Wait]. For a fallback, call Choose inside [DoWithFallback] or [DoWithPolicy].
 //
-// An instance is reported to the agent without its scheme, credentials and query. If there is no agent, or the agent
-// provides no weights, an instance is skipped after five consecutive failures, except for one call every 5 s.
+// An instance is reported by its address or label, without credentials and query. A URL's path is sent only as a hash,
+// unless it names a database. An entry of an unknown form is reported by its position.
+//
+// If there is no agent, or the agent provides no weights, an instance is skipped after five consecutive failures,
+// except for one call every 5 s.
 func Choose[T any](
 	ctx context.Context, service *Service, instances []string, call func(ctx context.Context, instance string) (T, error),
 ) (T, error) {

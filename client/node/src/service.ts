@@ -144,6 +144,9 @@ export class Service {
    * After an instance has failed, two choices prefer another one: the next choice of the code that awaited the failed
    * call, and the next choice in the process. With a retry library, a retry counts as the former only if your function
    * calls `choose` before its first `await`.
+   *
+   * An instance is reported by its address or label, without credentials and query. A URL's path is sent only as a
+   * hash, unless it names a database. An entry of an unknown form is reported by its position.
    */
   choose<T, F = never>(
     instances: readonly string[],

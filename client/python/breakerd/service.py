@@ -347,8 +347,9 @@ class Service:
 
         An instance gets fewer calls if it is sick, or has more of this process's calls in flight. An instance whose breaker
         rejects the call is skipped. After a failure, the next choice prefers another instance. The list may change with each
-        call, and an empty list raises `ValueError`. If an instance is a URL, its scheme, credentials and query are not sent to
-        the agent.
+        call, and an empty list raises `ValueError`. An instance is reported by its address or label, without credentials and
+        query. A URL's path is sent only as a hash, unless it names a database. An entry of an unknown form is reported by its
+        position.
 
         While no agent provides weights, an instance that has failed five times in a row gets only one trial call every 5
         seconds.

@@ -1,11 +1,13 @@
-"""An instance's name has no part of its password, and differs between hosts."""
+"""An instance's name has no part of its password or key, and differs between hosts."""
 
+import hashlib
 import json
 import random
 import re
 import unittest
 from collections.abc import Callable
 
+from breakerd.base.addresses import PAIRS_MAX
 from breakerd.choose.instances import COMPARED_MAX, Instances
 
 from .stage import ROOT
@@ -60,6 +62,18 @@ class InstanceNames(unittest.TestCase):
                     self.assertIn(name, (usual[index], f"unnamed-{index + 1}"), offered[index])
                 shown += names[0].count(HOSTS[0])
             self.assertGreater(shown, PASSWORDS / 10, form)
+
+    def test_a_url_is_named_by_its_host_and_the_hash_of_any_path(self) -> None:
+        generator = random.Random(1)
+        for start in ("https://api.example.com", "WSS://api.example.com", "api.example.com", "10.0.0.5:8080", "localhost"):
+            for _ in range(PASSWORDS):
+                path = f"v3/{without('?#(')(random_password(generator))}x"
+                name = f"{start.rpartition('/')[2]}~{hashlib.sha256(path.encode()).hexdigest()[:8]}"
+                self.assertEqual(names_of(f"{start}/other/path", f"{start}/{path}/")[1], name, path)
+
+    def test_a_list_with_too_many_pairs_is_not_read(self) -> None:
+        for pairs, name in ((PAIRS_MAX, "db"), (PAIRS_MAX + 1, "unnamed-1")):
+            self.assertEqual(names_of("host=db" + " a=b" * (pairs - 1)), [name])
 
 
 TABLE = json.loads((ROOT / "../../tests/data/instance_names.json").read_bytes())

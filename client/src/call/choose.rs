@@ -29,6 +29,9 @@ impl Service {
     /// `make` runs at most once. After a failure, the task's next choice prefers another instance. The list may change
     /// with each call. To use a fallback, call this method inside the function that has the fallback.
     ///
+    /// An instance is reported by its address or label, without credentials and query. A URL's path is sent only as a
+    /// hash, unless it names a database. An entry of an unknown form is reported by its position.
+    ///
     /// A choice waits for the agent only on first use, after a reconnect, or after an idle minute. The library cannot see
     /// whether a gRPC channel is connected, so a dead replica still gets the few calls that test it.
     ///

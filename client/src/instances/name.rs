@@ -1,12 +1,12 @@
-//! The name under which an instance is reported: one valid segment with its host, port and path, or else its position.
+//! The name under which an instance is reported: one valid segment with what is safe to show, or else its position.
 //!
-//! An entry with two or more fields after `host:port`, as in a proxy list or `.pgpass`, keeps only its host and port.
-//! Otherwise, one with `@` or `=` is read as a URL, a `key=value` list, or a connection string of Oracle or Go's MySQL
-//! driver. Any other entry loses only its scheme, query and fragment.
+//! Addresses, labels and socket paths are shown whole. A connection string keeps its host, port and database, and an
+//! entry of a proxy list or `.pgpass` its host and port. Any other URL keeps its host and port, with a hash of its path.
+//! If an `@` after that host makes it uncertain, the name is only a hash of both.
 //!
 //! An entry is named by its position in these cases:
 //!
-//! - It is JSON, or has no host that is recognized, as in the JDBC URLs of DB2 and Teradata, or Azure's `Endpoint=`.
+//! - It has none of those forms, as with `app:secret`, JSON, the JDBC URLs of DB2 and Teradata, or Azure's `Endpoint=`.
 //! - A part of its password could be mistaken for the host, as in `postgresql://app:12#34@db-1`. A new password can
 //!   therefore rename it, unless it is percent-encoded in a URL, or follows the host in a list.
 //! - Its name may omit what distinguishes it, and a different entry before it has the same name.
@@ -49,7 +49,7 @@ impl Names {
         }
         let name = name_of(given);
         // Such a name may omit what distinguishes two hosts. A cut can remove a character of four bytes.
-        let is_abridged = may_have_password(given) || name.len() > NAME_MAX - 4;
+        let is_abridged = name.is_empty() || may_have_password(given) || name.len() > NAME_MAX - 4;
         if self.0.len() < CACHED_MAX && given.len() <= CACHED_LEN_MAX {
             self.0.insert(given.into(), (Name::clone(&name), is_abridged));
         }
@@ -64,16 +64,11 @@ impl fmt::Debug for Names {
     }
 }
 
-/// Returns an empty name if the host, port and path are unclear.
+/// Returns an empty name if nothing may be shown.
 fn name_of(given: &str) -> Name {
-    if !may_have_password(given) {
-        let rest = given.split_once("://").map_or(given, |(_, rest)| rest);
-        let name = segment(rest.split_once(['?', '#']).map_or(rest, |(rest, _)| rest));
-        return if name.is_empty() { "_".into() } else { name[..name.floor_char_boundary(NAME_MAX)].into() };
-    }
-    let name = address::of_record(given).map_or_else(|| segment(&address::of(given).unwrap_or_default()), segment);
-    if name.len() <= NAME_MAX {
-        return name.into();
+    let name = segment(&address::of(given).unwrap_or_default());
+    if name.len() <= NAME_MAX || !(name.contains('~') || may_have_password(given)) {
+        return name[..name.floor_char_boundary(NAME_MAX)].into();
     }
     // The hash keeps long addresses apart, and is the same on all hosts.
     let suffix = format!("~{:016x}", fnv1a(&name));
@@ -104,6 +99,7 @@ const CACHED_LEN_MAX: usize = 1_024;
 #[cfg(test)]
 mod tests {
     use super::Names;
+    use crate::instances::{Offer, Order};
 
     #[test]
     fn entries_of_a_list_get_distinct_names_and_debug_shows_no_password() {
@@ -112,6 +108,8 @@ mod tests {
         let mut names = Names::default();
         for case in file["lists"].as_array().unwrap() {
             let list: Vec<_> = case["given"].as_array().unwrap().iter().map(|of| of.as_str().unwrap()).collect();
+            let offer = Offer { instances: &list, order: Order::Any, caller: 0 };
+            assert!(!format!("{offer:?}").contains("secret"));
             for index in 0..list.len() {
                 assert_eq!(names.at(&list, index, ToString::to_string), case["names"][index]);
             }

@@ -4,6 +4,7 @@
 mod addresses;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
 use std::time::Duration;
 
 use foldhash::HashMap;
@@ -23,7 +24,6 @@ use crate::wire::waiting::WaitMessage;
 use crate::wire::{CallReport, Outcome, micros};
 
 /// What one call may choose from.
-#[derive(Debug)]
 pub struct Offer<'i, S> {
     /// The caller's list.
     pub instances: &'i [S],
@@ -31,6 +31,13 @@ pub struct Offer<'i, S> {
     pub order: Order,
     /// The same number for a call and its retries.
     pub caller: u64,
+}
+
+/// Omits the list, because its entries can have secrets.
+impl<S> fmt::Debug for Offer<'_, S> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Offer").field("order", &self.order).field("caller", &self.caller).finish_non_exhaustive()
+    }
 }
 
 /// What a choice has done so far.

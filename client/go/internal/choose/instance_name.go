@@ -1,7 +1,6 @@
 package choose
 
 import (
-	"cmp"
 	"fmt"
 	"hash/fnv"
 	"strings"
@@ -11,17 +10,11 @@ import (
 
 const instanceNameMax = 128
 
-// InstanceName returns one segment with the host, port and path of a list's entry. It is empty if they are unclear.
+// InstanceName returns one segment with what may be shown of a list's entry. It is empty if that is nothing.
 func InstanceName(text string) string {
-	if !mayHavePassword(text) {
-		if _, rest, hasScheme := strings.Cut(text, "://"); hasScheme {
-			text = rest
-		}
-		return cmp.Or(cutName(asSegment(upTo(text, "?#")), instanceNameMax), "_")
-	}
 	name := asSegment(addressOf(text))
-	if len(name) <= instanceNameMax {
-		return name
+	if len(name) <= instanceNameMax || !strings.Contains(name, "~") && !mayHavePassword(text) {
+		return cutName(name, instanceNameMax)
 	}
 	// The hash keeps long addresses apart, and is the same on all hosts.
 	hash := fnv.New64a()
@@ -32,7 +25,7 @@ func InstanceName(text string) string {
 
 // IsAbridged returns whether the name may omit what distinguishes two hosts.
 func IsAbridged(text, name string) bool {
-	return mayHavePassword(text) || len(name) > instanceNameMax-utf8.UTFMax
+	return name == "" || mayHavePassword(text) || len(name) > instanceNameMax-utf8.UTFMax
 }
 
 func mayHavePassword(text string) bool {

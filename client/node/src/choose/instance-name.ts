@@ -4,14 +4,11 @@ import { addressOf, addressOfRecord, trim } from "./address";
 
 const NAME_BYTES_MAX = 128;
 
-/** Returns one segment with the host, port and path of a list's entry. It is empty if they are unclear. */
+/** Returns one segment with what may be shown of a list's entry. It is empty if that is nothing. */
 export function nameOf(entry: string): string {
-  if (!mayHavePassword(entry)) {
-    const [address = ""] = entry.replace(/^.*?:\/\//s, "").split(/[?#]/, 1);
-    return cut(segment(address), NAME_BYTES_MAX) || "_";
-  }
-  const name = segment(addressOfRecord(entry) ?? addressOf(entry) ?? "");
+  const name = segment(addressOf(entry));
   if (Buffer.byteLength(name) <= NAME_BYTES_MAX) return name;
+  if (!name.includes("~") && !mayHavePassword(entry)) return cut(name, NAME_BYTES_MAX);
   // The hash keeps long addresses apart, and is the same on all hosts.
   const suffix = `~${fnv1a(name).toString(16).padStart(16, "0")}`;
   return cut(name, NAME_BYTES_MAX - suffix.length) + suffix;
@@ -19,7 +16,7 @@ export function nameOf(entry: string): string {
 
 /** Whether the name may omit what distinguishes two hosts. A cut can remove a character of four bytes. */
 export function isAbridged(entry: string, name: string): boolean {
-  return mayHavePassword(entry) || Buffer.byteLength(name) > NAME_BYTES_MAX - 4;
+  return !name || mayHavePassword(entry) || Buffer.byteLength(name) > NAME_BYTES_MAX - 4;
 }
 
 function mayHavePassword(entry: string): boolean {

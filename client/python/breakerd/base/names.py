@@ -43,13 +43,10 @@ def prefixes(path: str) -> tuple[str, ...]:
 
 
 def instance_name(given: str) -> str:
-    """Returns one segment with the host, port and path of a list's entry. It is empty if they are unclear."""
-    if not _may_have_password(given):
-        return _cut(_segment(re.split("[?#]", given.split("://", 1)[-1], maxsplit=1)[0]), INSTANCE_MAX) or "_"
-    if (address := address_of_record(given)) is None and (address := address_of(given)) is None:
-        return ""
-    if len(name := _segment(address)) <= INSTANCE_MAX:
-        return name.decode()
+    """Returns one segment with what may be shown of a list's entry. It is empty if that is nothing."""
+    name = _segment(address_of(given))
+    if len(name) <= INSTANCE_MAX or not (b"~" in name or _may_have_password(given)):
+        return _cut(name, INSTANCE_MAX)
     # The hash keeps long addresses apart, and is the same on all hosts.
     suffix = f"~{_fnv1a(name):016x}"
     return _cut(name, INSTANCE_MAX - len(suffix)) + suffix
@@ -57,7 +54,7 @@ def instance_name(given: str) -> str:
 
 def is_abridged(given: str, name: str) -> bool:
     """Whether the name may omit what distinguishes two hosts. A cut can remove a character of four bytes."""
-    return _may_have_password(given) or len(name.encode()) > INSTANCE_MAX - 4
+    return not name or _may_have_password(given) or len(name.encode()) > INSTANCE_MAX - 4
 
 
 def _may_have_password(given: str) -> bool:

@@ -414,6 +414,9 @@ public final class Service {
    *
    * <p>The list may differ between calls. Unless it is a {@code CopyOnWriteArrayList}, it must not change during this method.
    *
+   * <p>An instance is reported by its address or label, without credentials and query. A URL's path is sent only as a hash,
+   * unless it names a database. An entry of an unknown form is reported by its position.
+   *
    * @throws IllegalArgumentException if the list is empty
    */
   public <T, E extends Throwable> T choose(List<String> instances, InstanceCall<T, E> call) throws E {

@@ -12,7 +12,6 @@ import java.util.regex.Pattern;
 /** What this process knows about one instance of a service. The lock of its {@link Balancer} guards it. */
 public final class Instance {
   private static final int NAME_BYTES_MAX = 128;
-  private static final Pattern SUFFIX = Pattern.compile("[?#]");
   private static final Pattern RESERVED = Pattern.compile("[/*\\p{IsWhite_Space}\\p{Cc}\\p{Cs}]");
   private static final int FAILURES_MAX = 5;
   private static final long TRIAL_NANOS = TimeUnit.SECONDS.toNanos(5);
@@ -43,21 +42,12 @@ public final class Instance {
     endpoint = ServiceNames.isValid(path) ? path : null;
   }
 
-  /** Returns one segment with the host, port and path of a list's entry. It is empty if they are unclear. */
+  /** Returns one segment with what may be shown of a list's entry. It is empty if that is nothing. */
   static String nameOf(String entry) {
-    if (!mayHavePassword(entry)) {
-      int scheme = entry.indexOf("://");
-      String name = segment(SUFFIX.split(scheme < 0 ? entry : entry.substring(scheme + 3), 2)[0]);
-      return name.isEmpty() ? "_" : cut(name, NAME_BYTES_MAX);
-    }
-    String ofRecord = Addresses.ofRecord(entry);
-    String address = ofRecord == null ? Addresses.of(entry) : ofRecord;
-    if (address == null) {
-      return "";
-    }
-    String name = segment(address);
-    if (cut(name, NAME_BYTES_MAX).equals(name)) {
-      return name;
+    String name = segment(Addresses.of(entry));
+    String start = cut(name, NAME_BYTES_MAX);
+    if (start.equals(name) || !name.contains("~") && !mayHavePassword(entry)) {
+      return start;
     }
     // The hash keeps long addresses apart, and is the same on all hosts.
     String suffix = "~" + HexFormat.of().toHexDigits(fnv1a(name));
@@ -66,7 +56,7 @@ public final class Instance {
 
   /** Returns whether the name may omit what distinguishes two hosts. A cut can remove a character of four bytes. */
   static boolean isAbridged(String entry, String name) {
-    return mayHavePassword(entry) || name.getBytes(StandardCharsets.UTF_8).length > NAME_BYTES_MAX - 4;
+    return name.isEmpty() || mayHavePassword(entry) || name.getBytes(StandardCharsets.UTF_8).length > NAME_BYTES_MAX - 4;
   }
 
   private static boolean mayHavePassword(String entry) {
