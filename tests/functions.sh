@@ -3,11 +3,10 @@
 
 # Cargo's target directory. The scripts also keep their tools and caches there.
 target=$(realpath -m "${CARGO_TARGET_DIR:-target}")
-# Where the cargo tools, Kubernetes and the agents of released commits are kept.
+# Where the cargo tools, Kubernetes and the programs of the last release are kept.
 cache=$(realpath -m "${BREAKERD_TEST_CACHE:-$target}")
-# The commit of the latest release.
-# shellcheck disable=SC2034 # The scripts that source this file use it.
-last_release=6eb014f8
+# The commit of the last release. Every check of compatibility takes it from here.
+last_release=ee348bd3
 # Cargo's arguments for the optimized build. The long tests and the simulations share it.
 # shellcheck disable=SC2034 # The scripts that source this file use it.
 optimized=(--locked --profile sim --package breaker-core --package breaker-agent --package breaker-sim)
@@ -55,7 +54,7 @@ use_python_environment() {
 # Puts the cargo subcommand NAME on the PATH. It is built without optimization, because the build takes
 # much longer than the run.
 use_cargo_tool() {
-  local -A versions=([cargo-deb]=3.8.0 [cargo-semver-checks]=0.52.0)
+  local -A versions=([cargo-deb]=3.8.0)
   local name=$1 version=${versions[$1]}
   export PATH="$cache/tools/bin:$PATH"
   [[ $("$name" --version 2>/dev/null) == *" $version" ]] ||
@@ -96,25 +95,11 @@ use_rust_for_macos() {
   touch "$prefix/installed"
 }
 
-# Extracts the sources of a released commit into $target/releases/COMMIT/source.
+# Extracts paths of the last release into the directory $1, or all of its files.
 extract_release() {
-  local commit=$1 source=$target/releases/$1/source
-  git cat-file -e "$commit^{commit}" 2>/dev/null ||
-    fail "release $commit is not in this clone; run 'git fetch --unshallow'"
-  rm -rf "$source"
-  mkdir -p "$source"
+  git cat-file -e "$last_release^{commit}" 2>/dev/null ||
+    fail "release $last_release is not in this clone; run 'git fetch --unshallow'"
+  mkdir -p "$1"
   # Cargo compares modification times. With those of the commit, it would take another release's build for this one.
-  git archive "$commit" | tar --extract --touch --directory "$source"
-}
-
-# Builds the agent of a released commit, unless it is there already.
-build_release() {
-  local commit=$1 releases=$target/releases agent=$cache/releases/$1/breakerd
-  [ ! -x "$agent" ] || return 0
-  extract_release "$commit"
-  # Unoptimized, because the tests only make a few calls.
-  step env -C "$releases/$commit/source" CARGO_INCREMENTAL=0 CARGO_PROFILE_DEV_DEBUG=false \
-    cargo build --quiet --locked --package breaker-agent --bin breakerd --target-dir "$releases/target" \
-    --config 'profile.dev.package."*".opt-level=0' --config 'profile.dev.package.breaker-agent.opt-level=0'
-  install -D "$releases/target/debug/breakerd" "$agent"
+  git archive "$last_release" "${@:2}" | tar --extract --touch --directory "$1"
 }

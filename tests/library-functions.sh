@@ -38,3 +38,24 @@ copy_sources() {
   git ls-files -z --cached --others --exclude-standard "${@:2}" |
     tar --create --null --ignore-failed-read --files-from - | tar --extract --touch --directory "$1"
 }
+
+# Prints the first block of the page $1 that has the tag $2.
+first_example() {
+  awk -v fence='```'"$2" '/^```$/ && found { exit } found; $0 == fence { found = 1 }' "$1"
+}
+
+# Runs a README's first example. No agent listens on this socket, so the in-process breaker must reject its last calls.
+# The argument $1 is the text that the example prints before each error.
+expect_rejection() {
+  local output
+  output=$(BREAKERD_SOCKET=$scratch/no-agent.sock "${@:2}")
+  [[ $output == "${1}payments is down"*"calls to payments are rejected"* ]] || fail "the README's example printed: $output"
+}
+
+# Runs the first example of the Java README $1 as it says, in the directory $2, which has a built clone named breakerd.
+expect_rejection_in_java() {
+  local jar
+  first_example "$1" java >"$2/Hello.java"
+  jar=$(grep -om1 'breakerd/client/java/[^ ]*\.jar' "$1")
+  expect_rejection 'fallback: ' env -C "$2" java -XX:TieredStopAtLevel=1 -cp "$jar" Hello.java
+}

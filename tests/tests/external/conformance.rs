@@ -6,7 +6,7 @@
 #![allow(clippy::unwrap_used, reason = "helpers of tests fail like the tests themselves")]
 
 mod agent_loss;
-mod application;
+pub(crate) mod application;
 mod calls;
 mod choosing;
 mod closing;
@@ -54,12 +54,10 @@ macro_rules! suite {
                 calls::the_test_double_needs_no_agent,
                 choosing::a_dead_instance_is_avoided_and_trips_nothing,
                 choosing::a_forced_open_instance_is_never_chosen,
-                choosing::an_older_release_without_weights_keeps_calls_from_a_forced_open_instance,
                 choosing::an_ordered_list_leaves_only_a_failing_primary,
                 choosing::without_an_agent_a_process_avoids_a_dead_instance,
                 events::the_state_and_its_changes_need_no_call,
                 events::an_idle_breaker_reads_half_open_once_a_probe_is_due,
-                events::an_older_release_of_the_agent_gives_states_and_events,
                 fallbacks::the_last_good_response_is_served_within_its_limits,
                 fallbacks::a_negative_answer_evicts_its_entry,
                 fallbacks::the_default_value_follows_reloads,
@@ -76,7 +74,6 @@ macro_rules! suite {
                 local_breaker::an_abandoned_call_counts_only_if_the_service_seems_to_hang,
                 namespaces::a_namespace_separates_services_unless_they_are_shared,
                 namespaces::an_invalid_namespace_is_logged_and_shares_nothing,
-                namespaces::an_older_release_without_namespaces_is_logged_and_shares_nothing,
                 nesting::nested_guards_count_once,
                 nesting::nested_guards_share_a_slot,
                 nesting::nested_guards_share_a_probe,
@@ -104,7 +101,6 @@ macro_rules! suite {
                 waiting::calls_wait_for_a_worker_and_for_a_slot,
                 waiting::a_job_leaves_the_last_slot_to_another_process,
                 waiting::waiting_calls_leave_gradually_without_an_agent,
-                waiting::an_older_release_of_the_agent_lets_calls_wait,
                 workers::hanging_services_leave_a_worker_for_others,
                 workers::a_pool_that_a_drill_has_filled_rejects_in_its_name,
                 workers::every_ending_of_a_call_frees_its_worker,

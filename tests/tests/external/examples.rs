@@ -1,22 +1,23 @@
-//! The examples of the Java, Node and Go libraries, as built from their packages outside the repository.
+//! The example programs. Those for Java, Node and Go are built from their packages outside the repository.
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests fail like the tests themselves")]
 
+use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 
 use breaker_client::State;
 use breaker_tests::harness::{
-    Agent, Cluster, HttpClient, Web, WebHealth, free_address, library_program, policy, wait_for, wait_until,
+    Agent, Cluster, HttpClient, Web, WebHealth, example, free_address, library_program, policy, wait_for, wait_until,
 };
 
 /// An application whose `/price` is the answer of `payments`, or `fallback`.
-struct Shop {
+pub(crate) struct Shop {
     child: Child,
     url: String,
 }
 
 impl Shop {
-    fn start(mut command: Command, agent: &Agent, payments: &Web) -> Self {
+    pub(crate) fn start(command: &mut Command, agent: &Agent, payments: &Web) -> Self {
         let address = free_address();
         command.env("BREAKERD_SOCKET", agent.socket()).env("PAYMENTS_URL", payments.url());
         command.env("HOST", address.ip().to_string()).env("PORT", address.port().to_string());
@@ -26,10 +27,14 @@ impl Shop {
         shop
     }
 
-    fn falls_back(&self) -> bool {
+    pub(crate) fn price(&self) -> String {
         let response = HttpClient::tcp(&self.url).get("/price").send();
         assert_eq!(response.status, 200, "{}", response.body);
-        response.body.starts_with("fallback")
+        response.body
+    }
+
+    fn falls_back(&self) -> bool {
+        self.price().starts_with("fallback")
     }
 }
 
@@ -54,7 +59,7 @@ fn three_applications_fall_back_together_and_return_along_the_ramp() {
     let shops: Vec<Shop> = commands
         .into_iter()
         .zip(&cluster.agents)
-        .map(|(command, agent)| Shop::start(command, agent, &payments))
+        .map(|(mut command, agent)| Shop::start(&mut command, agent, &payments))
         .collect();
     let all_are = |state| cluster.agents.iter().all(|agent| agent.service("payments").state == state);
     assert!(!shops.iter().any(Shop::falls_back) && all_are(State::Closed));
@@ -83,4 +88,32 @@ fn three_applications_fall_back_together_and_return_along_the_ramp() {
         }
     });
     wait_for("all to answer", || (!shops.iter().any(Shop::falls_back)).then_some(()));
+}
+
+#[test]
+#[ignore = "needs a build of the examples"]
+fn the_examples_do_what_they_say() {
+    assert_rust_examples(example);
+}
+
+/// Runs each Rust example with an agent of its own, and checks its first line and its last ones.
+pub(crate) fn assert_rust_examples(program: impl Fn(&str) -> PathBuf) {
+    let said: [(&str, &[&str]); 5] = [
+        ("guarded_http", &["503", "rejected", "200", "rejected"]),
+        ("with_hyper", &["503", "rejected"]),
+        ("with_axum", &["502", "503 Service Unavailable, again in", "200"]),
+        ("with_opentelemetry", &["span checkout: no events", "span checkout: breaker.rejected service=payments"]),
+        ("with_tonic", &["Unavailable, out of order", "rejected"]),
+    ];
+    for (name, expected) in said {
+        let agent = Agent::alone("");
+        let ended = Command::new(program(name)).env("BREAKERD_SOCKET", agent.socket()).output().expect("it starts");
+        let said = String::from_utf8_lossy(&ended.stdout);
+        assert!(ended.status.success(), "{name}: {said}\n{}", String::from_utf8_lossy(&ended.stderr));
+        let lines: Vec<&str> = said.lines().collect();
+        let (first, last) = (lines.first().into_iter(), lines.iter().rev().take(expected.len() - 1).rev());
+        for (line, answer) in first.chain(last).zip(expected) {
+            assert!(line.contains(answer), "{line:?} is not {answer}:\n{said}");
+        }
+    }
 }

@@ -1,5 +1,6 @@
 //! Tests that need root or another program. `tests/second-tier` installs the prerequisites and runs them.
 
+mod compatibility;
 mod conformance;
 mod dashboard;
 mod eventful;
@@ -13,5 +14,4 @@ mod run;
 mod simulator;
 mod tls;
 mod top;
-mod upgrade;
 mod users;

@@ -10,7 +10,6 @@ mod mesh;
 mod nginx;
 mod nginx_guard;
 mod rejections;
-mod released;
 mod replay;
 mod sites;
 mod streams;

@@ -7,8 +7,8 @@
 //! - Helm installs the chart on a real API server, which admits the example's pods under the Pod Security level
 //!   `restricted`. The controller manager binds the claim, and replaces the DaemonSet's agents although two nodes are
 //!   broken.
-//! - The release is upgraded from chart 0.1.1, given a misspelt policy, rolled back, uninstalled, and installed as a
-//!   subchart.
+//! - The release is upgraded from the last released chart, given a misspelt policy, rolled back, uninstalled, and
+//!   installed as a subchart.
 //! - runc runs the check, and the image as three hosts in network namespaces. The agents join through DNS, reload a
 //!   policy, share an outage, and keep its incident while all are replaced. The dashboard is read on the pod's
 //!   loopback, as `kubectl port-forward` would read it.

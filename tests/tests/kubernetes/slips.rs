@@ -2,10 +2,8 @@
 
 use std::fs;
 use std::os::unix::fs::symlink;
-use std::process::Command;
 
-use breaker_tests::harness::{Ended, Folder};
-use breaker_tests::tidy::root;
+use breaker_tests::harness::Folder;
 use serde_json::{Value, json};
 
 use crate::control_plane::{ControlPlane, chart};
@@ -14,14 +12,9 @@ use crate::process::{eventually, items};
 
 const MISSPELT: &str = "config.circuit_breaker.failure_treshold=5";
 
-/// Installs the released chart, and upgrades it without its values.
+/// Installs the last release's chart, and upgrades it without its values.
 pub(crate) fn upgrade_from_the_release(cluster: &ControlPlane, kubelet: &mut Kubelet<'_>) {
-    let folder = Folder::new();
-    let archive = folder.join("packaging.tar");
-    let git = ["archive", "2753efd7:agent/packaging", "--output"];
-    Ended::of(Command::new("git").current_dir(root()).args(git).arg(&archive)).well();
-    Ended::of(Command::new("tar").current_dir(folder.path()).arg("-xf").arg(archive)).well();
-    let released = folder.join("chart").display().to_string();
+    let released = std::env::var("BREAKERD_RELEASED_CHART").expect("tests/second-tier names the last release's chart");
     kubelet.helm(&["install", &released, "--set", "applicationNamespaces={shop}"]).well();
     let keyring = || cluster.get("breakerd", "secret/breakerd")["data"].take();
     let before = keyring();

@@ -1,9 +1,8 @@
-//! The breaker as a layer of tower, and the example that shows it.
+//! The breaker as a layer of tower.
 
 use std::borrow::Cow;
 use std::future::{Future, pending, ready};
 use std::pin::Pin;
-use std::process::Command;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
@@ -11,7 +10,7 @@ use axum::http::{Request, Response};
 use breaker_client::layer::{BreakerLayer, ExpectStream};
 use breaker_client::wire::{CallReport, State};
 use breaker_client::{CallError, Client, Connector, Options, blocking, deadline};
-use breaker_tests::harness::{Agent, PATIENCE, Patience, eventually, example, flush, policy};
+use breaker_tests::harness::{Agent, PATIENCE, Patience, eventually, flush, policy};
 use tokio::time::timeout;
 use tower::limit::ConcurrencyLimit;
 use tower::{Layer, Service, ServiceExt, service_fn};
@@ -202,28 +201,4 @@ fn half_enforcement_allows_exactly_half_of_the_calls_however_they_are_made() {
     let client = runtime.block_on(async { Client::connect_with(connector(), &options) });
     let mut guarded = layer_of(client.clone()).layer(Echo);
     assert!(goes(&client, Box::new(|| runtime.block_on(guarded.call(7)).is_ok())).abs_diff(200) <= 1, "by the layer");
-}
-
-/// Each runs with an agent of its own. What its first line says, and its last ones.
-#[test]
-#[ignore = "needs a build of the examples"]
-fn the_examples_do_what_they_say() {
-    let said: [(&str, &[&str]); 5] = [
-        ("guarded_http", &["503", "rejected", "200", "rejected"]),
-        ("with_hyper", &["503", "rejected"]),
-        ("with_axum", &["502", "503 Service Unavailable, again in", "200"]),
-        ("with_opentelemetry", &["span checkout: no events", "span checkout: breaker.rejected service=payments"]),
-        ("with_tonic", &["Unavailable, out of order", "rejected"]),
-    ];
-    for (name, expected) in said {
-        let agent = Agent::alone("");
-        let ended = Command::new(example(name)).env("BREAKERD_SOCKET", agent.socket()).output().expect("it starts");
-        let said = String::from_utf8_lossy(&ended.stdout);
-        assert!(ended.status.success(), "{name}: {said}\n{}", String::from_utf8_lossy(&ended.stderr));
-        let lines: Vec<&str> = said.lines().collect();
-        let (first, last) = (lines.first().into_iter(), lines.iter().rev().take(expected.len() - 1).rev());
-        for (line, answer) in first.chain(last).zip(expected) {
-            assert!(line.contains(answer), "{line:?} is not {answer}:\n{said}");
-        }
-    }
 }

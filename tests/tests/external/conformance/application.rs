@@ -37,7 +37,7 @@
 
 use std::fs::{self, File};
 use std::io::{BufRead, BufReader, Write};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::{Child, ChildStdout, Command, Stdio};
 use std::time::Duration;
 
@@ -56,6 +56,26 @@ pub(crate) enum Language {
     Java,
     Node,
     Go,
+}
+
+impl Language {
+    /// Returns the command for the application in the source tree `root`. `program` finds a built file by its name.
+    pub(crate) fn command(self, root: &Path, program: impl Fn(&str) -> PathBuf) -> Command {
+        let mut command = match self {
+            Self::Rust => Command::new(program("conformance")),
+            Self::Go => Command::new(program("conformance-go")),
+            Self::Python => Command::new("python3"),
+            Self::Java => Command::new("java"),
+            Self::Node => Command::new("node"),
+        };
+        match self {
+            Self::Python => command.args(["-B", "-m", "tests.conformance"]).current_dir(root.join("client/python")),
+            Self::Java => command.arg(format!("@{}", program("conformance-java").display())),
+            Self::Node => command.arg(root.join("client/node/test/conformance.mjs")),
+            Self::Rust | Self::Go => &mut command,
+        };
+        command
+    }
 }
 
 pub(crate) struct Application {
@@ -96,21 +116,11 @@ impl Application {
     }
 
     fn spawn(language: Language, socket: &Path, variable: (&str, &str)) -> Self {
-        let mut command = match language {
-            Language::Rust => Command::new(&binaries().conformance),
-            Language::Go => Command::new(library_program("conformance-go")),
-            Language::Python => Command::new("python3"),
-            Language::Java => Command::new("java"),
-            Language::Node => Command::new("node"),
+        let program = |name: &str| match language {
+            Language::Rust => binaries().conformance.clone(),
+            _ => library_program(name),
         };
-        match language {
-            Language::Python => {
-                command.args(["-B", "-m", "tests.conformance"]).current_dir(root().join("client/python"))
-            }
-            Language::Java => command.arg(format!("@{}", library_program("conformance-java").display())),
-            Language::Node => command.arg(root().join("client/node/test/conformance.mjs")),
-            Language::Rust | Language::Go => &mut command,
-        };
+        let command = language.command(&root(), program);
         Self::run(command, socket, variable)
     }
 

@@ -1,10 +1,9 @@
 //! Choosing among the instances of a service.
 
 use breaker_client::State;
-use breaker_tests::harness::{Agent, member, wait_for};
+use breaker_tests::harness::{Agent, wait_for};
 
 use super::application::{Application, Language, start};
-use crate::upgrade::released;
 
 /// Makes 30 choices, and returns how many took `a`, `b` and `c`, and how many were rejected.
 fn choose(application: &mut Application, bad: &str, order: &str) -> [usize; 4] {
@@ -33,16 +32,9 @@ pub(crate) fn a_dead_instance_is_avoided_and_trips_nothing(language: Language) {
 }
 
 pub(crate) fn a_forced_open_instance_is_never_chosen(language: Language) {
-    assert_overrides_are_followed(language, &Agent::alone(""));
-}
-
-pub(crate) fn an_older_release_without_weights_keeps_calls_from_a_forced_open_instance(language: Language) {
-    assert_overrides_are_followed(language, &member("old", None, &[], "").run_by(&released("b1b8f11b")).start());
-}
-
-fn assert_overrides_are_followed(language: Language, agent: &Agent) {
+    let agent = Agent::alone("");
     agent.ctl(&["force-open", "api/a"]).well();
-    let mut application = Application::connected(language, agent);
+    let mut application = Application::connected(language, &agent);
     assert!(matches!(choose(&mut application, "-", "any"), [0, (1..), (1..), 0]));
     assert_eq!(choose(&mut application, "-", "ordered"), [0, 30, 0, 0]);
     agent.ctl(&["force-open", "api/b"]).well();

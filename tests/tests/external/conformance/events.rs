@@ -3,10 +3,9 @@
 use std::time::Duration;
 
 use breaker_client::CallReport;
-use breaker_tests::harness::{Agent, member, policy};
+use breaker_tests::harness::{Agent, policy};
 
 use super::application::{Application, Language, rejection};
-use crate::upgrade::released;
 
 pub(crate) fn the_state_and_its_changes_need_no_call(language: Language) {
     let mut agent = Agent::alone(&policy("recovery_timeout: 10m"));
@@ -68,18 +67,4 @@ pub(crate) fn an_idle_breaker_reads_half_open_once_a_probe_is_due(language: Lang
         changes.extend(application.events().split(' ').map(str::to_owned));
     }
     assert_eq!(changes, ["pay:open>half_open", "pay:half_open>open", "pay:open>half_open"]);
-}
-
-pub(crate) fn an_older_release_of_the_agent_gives_states_and_events(language: Language) {
-    let agent = member("old", None, &[], "").run_by(&released("bae63d9")).start();
-    agent.ctl(&["force-open", "search"]).well();
-    let mut application = Application::connected(language, &agent);
-    application.ask("listen");
-    let state = application.ask("state search");
-    assert!(["forced_open", "unknown"].contains(&state.as_str()), "{state}");
-    assert_eq!(application.ask("fallback pay a fail - own"), "own");
-    application.until_state("pay", "closed");
-    agent.ctl(&["force-open", "pay"]).well();
-    assert_eq!(application.events(), "pay:closed>forced_open");
-    assert_eq!(agent.counter("connections_malformed"), 0);
 }

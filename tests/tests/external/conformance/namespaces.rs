@@ -1,9 +1,8 @@
 //! Applications in namespaces.
 
-use breaker_tests::harness::{Agent, member, policy, wait_for};
+use breaker_tests::harness::{Agent, policy, wait_for};
 
 use super::application::{Application, Language, rejection};
-use crate::upgrade::released;
 
 pub(crate) fn a_namespace_separates_services_unless_they_are_shared(language: Language) {
     let sharing = |service: &str| {
@@ -36,19 +35,11 @@ pub(crate) fn a_namespace_separates_services_unless_they_are_shared(language: La
 }
 
 pub(crate) fn an_invalid_namespace_is_logged_and_shares_nothing(language: Language) {
-    assert_unguarded(language, &Agent::alone(""), "a b", "invalid namespace");
-}
-
-pub(crate) fn an_older_release_without_namespaces_is_logged_and_shares_nothing(language: Language) {
-    let agent = member("old", None, &[], "").run_by(&released("bae63d9")).start();
-    assert_unguarded(language, &agent, "test", "for namespaces");
-}
-
-fn assert_unguarded(language: Language, agent: &Agent, namespace: &str, message: &str) {
+    let agent = Agent::alone("");
     agent.ctl(&["force-open", "api"]).well();
-    let mut application = Application::in_namespace(language, &agent.socket(), namespace);
+    let mut application = Application::in_namespace(language, &agent.socket(), "a b");
     assert_eq!(application.ask("call api ok 20"), "ok");
-    wait_for(message, || application.log().contains(message).then_some(()));
+    wait_for("the warning", || application.log().contains("invalid namespace").then_some(()));
     application.finish();
     assert_eq!(agent.service("api").rejected, 0);
 }

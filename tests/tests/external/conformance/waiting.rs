@@ -2,11 +2,10 @@
 
 use std::time::{Duration, Instant};
 
-use breaker_tests::harness::{Agent, member, policy, wait_for};
+use breaker_tests::harness::{Agent, policy, wait_for};
 use rustix::process::Signal;
 
 use super::application::{Application, Language, start};
-use crate::upgrade::released;
 
 pub(crate) fn results(application: &mut Application, calls: usize) -> String {
     let is_complete = |results: &String| results != "-" && results.split(' ').count() == calls;
@@ -104,14 +103,4 @@ pub(crate) fn waiting_calls_leave_gradually_without_an_agent(language: Language)
     agent.signal(Signal::KILL);
     assert_all_allowed(&mut application, 30);
     assert!(began.elapsed() >= Duration::from_millis(650), "{:?}", began.elapsed());
-}
-
-pub(crate) fn an_older_release_of_the_agent_lets_calls_wait(language: Language) {
-    let (agent, mut application) =
-        forced_open(language, member("old", None, &[], "").run_by(&released("0ac7a7f3")).start());
-    application.ask("queue pay 4 60000");
-    wait_for("repeated attempts", || (agent.service("pay").rejected > 8).then_some(()));
-    assert_eq!(application.ask("queued"), "-");
-    agent.ctl(&["force-close", "pay"]).well();
-    assert_all_allowed(&mut application, 4);
 }

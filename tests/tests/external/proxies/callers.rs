@@ -96,23 +96,22 @@ fn haproxy_does_not_count_slow_silent_or_small_uploads() {
 #[ignore = "needs Envoy"]
 fn a_slow_upload_is_no_slow_call_behind_envoy() {
     let instances = [(); 2].map(|()| instance(Arc::default()));
-    for config in [&printed("envoy.md"), include_str!("../../../data/2753efd7/envoy.yaml")] {
-        let ground = Ground::start(|addresses| envoy_with(&ProxyAddresses { instances, ..addresses.clone() }, config));
-        let policy = "circuit_breaker: {failure_criteria: {slow_call_rate: 50%, slow_call_duration: 600ms}}";
-        ground.agent.plan().folder().write("config.yaml", policy);
-        ground.agent.ctl(&["reload"]).well();
-        let callers = [(); 20].map(|()| send(&ground, ("POST /", "Content-Length: 4\r\n", "bo")));
-        sleep(Duration::from_millis(800));
-        for mut caller in callers {
-            caller.write_all(b"dy").expect("the proxy reads");
-            assert_eq!(status_of(&response(caller)), Some(200));
-        }
-        wait_for("the calls to be counted", || {
-            let status = ground.agent.service("payments");
-            assert_eq!((status.state, status.window.slow), (State::Closed, 0));
-            (status.window.total > 20).then_some(())
-        });
+    let config = printed("envoy.md");
+    let ground = Ground::start(|addresses| envoy_with(&ProxyAddresses { instances, ..addresses.clone() }, &config));
+    let policy = "circuit_breaker: {failure_criteria: {slow_call_rate: 50%, slow_call_duration: 600ms}}";
+    ground.agent.plan().folder().write("config.yaml", policy);
+    ground.agent.ctl(&["reload"]).well();
+    let callers = [(); 20].map(|()| send(&ground, ("POST /", "Content-Length: 4\r\n", "bo")));
+    sleep(Duration::from_millis(800));
+    for mut caller in callers {
+        caller.write_all(b"dy").expect("the proxy reads");
+        assert_eq!(status_of(&response(caller)), Some(200));
     }
+    wait_for("the calls to be counted", || {
+        let status = ground.agent.service("payments");
+        assert_eq!((status.state, status.window.slow), (State::Closed, 0));
+        (status.window.total > 20).then_some(())
+    });
 }
 
 fn check(proxy: fn(&ProxyAddresses, &str) -> Command, config: &str, unguarded: fn(&str) -> String) {

@@ -5,7 +5,7 @@ import reactor.blockhound.integration.BlockHoundIntegration;
 
 /**
  * Allows the lock of resilience4j's buffer of recent events. Parallel calls contend for it with or without the bridge, and it
- * guards only an array. BlockHound loads this class as a service, so it also applies to the last release's tests.
+ * guards only an array. BlockHound loads this class as a service.
  */
 public final class EventBufferLock implements BlockHoundIntegration {
   @Override
