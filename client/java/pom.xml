@@ -31,11 +31,11 @@
       "Unsupported class file major version 69".
     -->
     <boot33.release>21</boot33.release>
-    <earlier.dependencies/>
-    <!-- A module that is new in 0.2.4 sets this to none. -->
-    <earlier.phase>install</earlier.phase>
     <maven.compiler.release>25</maven.compiler.release>
     <project.build.sourceEncoding>UTF-8</project.build.sourceEncoding>
+    <released.dependencies/>
+    <!-- The version that the last release's instructions name. It changes only after a release. -->
+    <released.version>0.2.5</released.version>
   </properties>
   <build>
     <plugins>
@@ -44,7 +44,7 @@
         <version>3.6.0</version>
         <configuration>
           <configLocation>checkstyle.xml</configLocation>
-          <sourceDirectories>.,../../tests/released</sourceDirectories>
+          <sourceDirectories>.</sourceDirectories>
           <excludes>**/target/**</excludes>
           <consoleOutput>true</consoleOutput>
         </configuration>
@@ -111,9 +111,8 @@
   </build>
   <profiles>
     <!--
-      Puts the licence into each jar, and also installs the jar under the versions that earlier instructions name.
-      That replaces a faulty jar in the local repository. Their POMs have this version's dependencies. They cannot
-      be relocations, because Gradle would then omit the jar.
+      Puts the licence into each jar, and also installs the jar under the last release's version, with this version's
+      dependencies. That POM cannot be a relocation, because Gradle would then omit the jar.
     -->
     <profile>
       <id>library</id>
@@ -146,7 +145,7 @@
                 </configuration>
               </execution>
               <execution>
-                <id>earlier-versions</id>
+                <id>last-release</id>
                 <phase>package</phase>
                 <goals>
                   <goal>copy-resources</goal>
@@ -157,7 +156,7 @@
                     <resource>
                       <directory>..</directory>
                       <includes>
-                        <include>earlier-versions/*.xml</include>
+                        <include>last-release.xml</include>
                       </includes>
                       <filtering>true</filtering>
                     </resource>
@@ -169,71 +168,27 @@
           <plugin>
             <artifactId>maven-install-plugin</artifactId>
             <executions>
+              <!-- The module's own POM comes last, so that it wins while the two versions are the same. -->
               <execution>
-                <id>version-0.1.0</id>
-                <phase>${earlier.phase}</phase>
-                <goals>
-                  <goal>install-file</goal>
-                </goals>
-                <configuration>
-                  <file>${project.build.directory}/${project.build.finalName}.jar</file>
-                  <pomFile>${project.build.directory}/earlier-versions/0.1.0.xml</pomFile>
-                </configuration>
+                <id>default-install</id>
+                <phase>none</phase>
               </execution>
               <execution>
-                <id>version-0.2.0</id>
-                <phase>${earlier.phase}</phase>
-                <goals>
-                  <goal>install-file</goal>
-                </goals>
-                <configuration>
-                  <file>${project.build.directory}/${project.build.finalName}.jar</file>
-                  <pomFile>${project.build.directory}/earlier-versions/0.2.0.xml</pomFile>
-                </configuration>
-              </execution>
-              <execution>
-                <id>version-0.2.1</id>
-                <phase>${earlier.phase}</phase>
-                <goals>
-                  <goal>install-file</goal>
-                </goals>
-                <configuration>
-                  <file>${project.build.directory}/${project.build.finalName}.jar</file>
-                  <pomFile>${project.build.directory}/earlier-versions/0.2.1.xml</pomFile>
-                </configuration>
-              </execution>
-              <execution>
-                <id>version-0.2.2</id>
-                <phase>${earlier.phase}</phase>
-                <goals>
-                  <goal>install-file</goal>
-                </goals>
-                <configuration>
-                  <file>${project.build.directory}/${project.build.finalName}.jar</file>
-                  <pomFile>${project.build.directory}/earlier-versions/0.2.2.xml</pomFile>
-                </configuration>
-              </execution>
-              <execution>
-                <id>version-0.2.3</id>
-                <phase>${earlier.phase}</phase>
-                <goals>
-                  <goal>install-file</goal>
-                </goals>
-                <configuration>
-                  <file>${project.build.directory}/${project.build.finalName}.jar</file>
-                  <pomFile>${project.build.directory}/earlier-versions/0.2.3.xml</pomFile>
-                </configuration>
-              </execution>
-              <execution>
-                <id>version-0.2.4</id>
+                <id>last-release</id>
                 <phase>install</phase>
                 <goals>
                   <goal>install-file</goal>
                 </goals>
                 <configuration>
                   <file>${project.build.directory}/${project.build.finalName}.jar</file>
-                  <pomFile>${project.build.directory}/earlier-versions/0.2.4.xml</pomFile>
+                  <pomFile>${project.build.directory}/last-release.xml</pomFile>
                 </configuration>
+              </execution>
+              <execution>
+                <id>current</id>
+                <goals>
+                  <goal>install</goal>
+                </goals>
               </execution>
             </executions>
           </plugin>

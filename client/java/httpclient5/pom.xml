@@ -7,9 +7,6 @@
     <version>0.2.5</version>
   </parent>
   <artifactId>breakerd-httpclient5</artifactId>
-  <properties>
-    <earlier.phase>none</earlier.phase>
-  </properties>
   <dependencies>
     <dependency>
       <groupId>breakerd</groupId>

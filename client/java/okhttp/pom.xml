@@ -7,9 +7,6 @@
     <version>0.2.5</version>
   </parent>
   <artifactId>breakerd-okhttp</artifactId>
-  <properties>
-    <earlier.phase>none</earlier.phase>
-  </properties>
   <dependencies>
     <dependency>
       <groupId>breakerd</groupId>

@@ -9,14 +9,14 @@
   <artifactId>breakerd-spring-boot-starter</artifactId>
   <properties>
     <boot.version>3.5.16</boot.version>
-    <!-- For ../earlier-versions. -->
-    <earlier.dependencies><![CDATA[
+    <!-- For ../last-release.xml. -->
+    <released.dependencies><![CDATA[
       <dependency>
         <groupId>org.springframework.boot</groupId>
         <artifactId>spring-boot-starter</artifactId>
         <version>${boot.version}</version>
       </dependency>
-    ]]></earlier.dependencies>
+    ]]></released.dependencies>
     <maven.compiler.release>${boot33.release}</maven.compiler.release>
   </properties>
   <dependencyManagement>

@@ -2,18 +2,15 @@
 
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
-import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
-import { tmpdir } from "node:os";
-import { join } from "node:path";
 import { test } from "node:test";
 
 /** Runs a function in a process that imitates the system, and returns its result. */
-function runOn(platform, program, options = {}) {
+function runOn(platform, program) {
   const source = `
     Object.defineProperty(process, "platform", { value: "${platform}" });
     if (process.platform === "win32") for (const name of ["getuid", "geteuid", "getgid", "getegid"]) delete process[name];
     (${program})().then((result) => console.log(JSON.stringify(result ?? null)));`;
-  const settings = { cwd: new URL("..", import.meta.url), env: {}, timeout: 60_000, ...options };
+  const settings = { cwd: new URL("..", import.meta.url), env: {}, timeout: 60_000 };
   return JSON.parse(execFileSync(process.execPath, ["--eval", source], settings));
 }
 
@@ -51,19 +48,5 @@ for (const platform of ["win32", "darwin"]) {
       warnings.map((text) => text.split("; ").at(-1)),
       Array(3).fill("the agent needs Linux"),
     );
-  });
-}
-
-for (const platform of ["linux", "win32"]) {
-  test(`${platform}: each new package also gets the earlier file names`, (context) => {
-    const cwd = mkdtempSync(join(tmpdir(), "breakerd-"));
-    context.after(() => rmSync(cwd, { recursive: true }));
-    const env = { npm_package_version: "9.9.9", SCRIPT: new URL("../postpack.mjs", import.meta.url).href };
-    for (const content of ["first", "second"]) {
-      rmSync(join(cwd, "breakerd-9.9.9.tgz"), { force: true });
-      writeFileSync(join(cwd, "breakerd-9.9.9.tgz"), content);
-      runOn(platform, () => import(process.env.SCRIPT), { cwd, env });
-      assert.equal(readFileSync(join(cwd, "breakerd-0.1.0.tgz"), "utf8"), content);
-    }
   });
 }

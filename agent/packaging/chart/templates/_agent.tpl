@@ -94,13 +94,13 @@ env:
 ports:
   - {name: breakerd-gossip, containerPort: 7373, protocol: UDP}
   - {name: breakerd-http, containerPort: 7374}
-{{- if or (not $isSidecar) (.Values.sidecar).startupProbe }}
+{{- if or (not $isSidecar) .Values.sidecar.startupProbe }}
 startupProbe:
   httpGet: {path: /-/ready, port: 7374}
   periodSeconds: 1
   failureThreshold: 60
 {{- end }}
-{{- if or (not $isSidecar) (ne (toString (.Values.sidecar).livenessProbe) "false") }}
+{{- if or (not $isSidecar) .Values.sidecar.livenessProbe }}
 livenessProbe:
   httpGet: {path: /-/healthy, port: 7374}
   timeoutSeconds: 5

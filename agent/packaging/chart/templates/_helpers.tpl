@@ -1,5 +1,3 @@
-{{/* Values that chart 0.1.1 lacks may be missing in any template, because `--reuse-values` keeps the old defaults. */}}
-
 {{/* Empty for `enabled: false`, so that it also works in a parent chart that has no `condition`. */}}
 {{- define "breakerd.isOn" -}}
 {{ if ne (toString .Values.enabled) "false" }}true{{ end }}
@@ -39,8 +37,8 @@ argocd.argoproj.io/sync-options: Prune=false,Delete=false
 {{- end }}
 
 {{/*
-The listed namespaces, and those that still have a claim, as JSON. An upgrade that omits one would delete the claim of
-chart 0.1.1, which is not marked to be kept.
+The listed namespaces, and those that still have a claim, as JSON. Pods may mount such a claim, so an upgrade that omits
+its namespace must still check its directory and update its admission policy.
 */}}
 {{- define "breakerd.applicationNamespaces" -}}
 {{- $namespaces := .Values.applicationNamespaces | default list }}

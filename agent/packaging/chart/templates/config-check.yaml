@@ -2,7 +2,7 @@
 The new image checks the new configuration before Helm changes anything. The pod mounts no Secret, because a parent chart
 may create those later.
 */}}
-{{- if and (include "breakerd.isOn" .) (ne (toString (.Values.configCheck).enabled) "false") }}
+{{- if and (include "breakerd.isOn" .) .Values.configCheck.enabled }}
 {{- $name := printf "%s-check" (include "breakerd.name" . | trunc 57) }}
 {{- $account := include "breakerd.serviceAccount" . }}
 {{- $platform := pick (.Values.daemonset.nodeSelector | default dict) "kubernetes.io/os" "kubernetes.io/arch" }}
@@ -53,7 +53,7 @@ metadata:
     helm.sh/hook-output-log-policy: hook-failed
 spec:
   backoffLimit: 0
-  activeDeadlineSeconds: {{ (.Values.configCheck).deadlineSeconds | default 240 | int }}
+  activeDeadlineSeconds: {{ .Values.configCheck.deadlineSeconds | int }}
   ttlSecondsAfterFinished: 3600
   template:
     metadata:

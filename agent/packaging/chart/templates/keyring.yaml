@@ -10,9 +10,6 @@ metadata: {{- include "breakerd.metadata" . | nindent 2 }}
   annotations: {{- include "breakerd.keep" . | nindent 4 }}
     helm.sh/hook: pre-install,pre-upgrade
     helm.sh/hook-weight: "1"
-    {{- /* With these, chart 0.1.1 can adopt it. */}}
-    meta.helm.sh/release-name: {{ .Release.Name | quote }}
-    meta.helm.sh/release-namespace: {{ .Release.Namespace | quote }}
 data:
   keyring: {{ printf "%s %s\n" (randBytes 16 | sha256sum | trunc 8) (randBytes 32) | b64enc | quote }}
 {{- end }}

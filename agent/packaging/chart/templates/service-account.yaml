@@ -1,4 +1,4 @@
-{{- if and (include "breakerd.isOn" .) (.Values.serviceAccount).create }}
+{{- if and (include "breakerd.isOn" .) .Values.serviceAccount.create }}
 apiVersion: v1
 kind: ServiceAccount
 metadata:

@@ -1,10 +1,10 @@
 <?xml version="1.0" encoding="UTF-8"?>
-<!-- The template of the POM that each library installs as version 0.2.3. See the profile "library" in ../pom.xml. -->
+<!-- The template of the POM that each library installs under the last release's version. See the profile "library" in pom.xml. -->
 <project xmlns="http://maven.apache.org/POM/4.0.0">
   <modelVersion>4.0.0</modelVersion>
   <groupId>breakerd</groupId>
   <artifactId>${project.artifactId}</artifactId>
-  <version>0.2.3</version>
+  <version>${released.version}</version>
   <dependencies>
     <dependency>
       <groupId>breakerd</groupId>
@@ -12,6 +12,6 @@
       <version>${project.version}</version>
     </dependency>
     <!-- Maven and Gradle ignore a dependency on another version of the same artifact, so its dependencies are repeated. -->
-    ${earlier.dependencies}
+    ${released.dependencies}
   </dependencies>
 </project>
