@@ -42,11 +42,10 @@
       <version>2.4.0</version>
       <scope>test</scope>
     </dependency>
-    <!-- From 1.67, a provider without a span processor records nothing, and the tests of release 0.2.4 have none. -->
     <dependency>
       <groupId>io.opentelemetry</groupId>
       <artifactId>opentelemetry-sdk-trace</artifactId>
-      <version>1.66.0</version>
+      <version>1.69.1</version>
       <scope>test</scope>
     </dependency>
     <dependency>

@@ -15,6 +15,8 @@ import io.opentelemetry.api.trace.Span;
 import io.opentelemetry.context.Context;
 import io.opentelemetry.sdk.trace.ReadableSpan;
 import io.opentelemetry.sdk.trace.SdkTracerProvider;
+import io.opentelemetry.sdk.trace.export.SimpleSpanProcessor;
+import io.opentelemetry.sdk.trace.export.SpanExporter;
 import java.io.IOException;
 import java.io.InputStream;
 import java.sql.SQLException;
@@ -84,7 +86,9 @@ public class EssentialsTest {
       }
     });
     client.openBreaker("payments");
-    try (SdkTracerProvider tracing = SdkTracerProvider.builder().build()) {
+    // A provider without a processor records nothing.
+    var processor = SimpleSpanProcessor.create(SpanExporter.composite());
+    try (SdkTracerProvider tracing = SdkTracerProvider.builder().addSpanProcessor(processor).build()) {
       Span span = tracing.get("shop").spanBuilder("checkout").startSpan();
       Context.current().with(span).wrapSupplier(() -> payments.execute(() -> "paid", error -> "later")).get();
       assertEquals("payments", ((ReadableSpan) span).getAttribute(AttributeKey.stringKey("breakerd.rejected")));
