@@ -117,6 +117,9 @@ func responseIn(result any) *http.Response {
 // classifyCall is like classify, but also uses what has happened inside the call. The permit may be nil.
 func (s *Service) classifyCall(ctx context.Context, err error, permit *permitState) ended {
 	outcome := s.classify(ctx, err)
+	if permit != nil && permit.observer != nil {
+		outcome.attribution = attributionOf(ctx, err, nil, 0)
+	}
 	result := permit.callersResult(err)
 	if result == Cancelled || !outcome.isChosen && (result == Timeout || result == Abandoned && outcome.Result == Failure) {
 		return ended{Result: result}

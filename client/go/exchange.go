@@ -98,6 +98,9 @@ func (e *exchange) fail(err error, kind string) error {
 		result = Abandoned
 	}
 	isBroken := result == "" && outcome.Result == Failure && e.sourceErr == nil
+	if isBroken && e.permit.observer != nil && attributionOf(e.request.Context(), err, nil, 0) == attributed {
+		e.permit.observer.noteOutage(e.permit.service.name)
+	}
 	end := streamClosed
 	if isBroken {
 		end = streamBroken

@@ -50,6 +50,10 @@ const (
 //
 // The policy's fallback also applies if call returns no error although a nested guard of the service has failed. Func
 // does not run in that case.
+//
+// The cache answers only rejections and the service's failures. An error of your own evicts the key instead, unless it
+// wraps such a failure, follows one that a nested guard has seen, or is a failure by [WithOutcome] or the policy's
+// exceptions. Each of several joined errors must qualify.
 func DoWithPolicy[T any](
 	ctx context.Context, service *Service, fallback Fallback[T], call func(context.Context) (T, error),
 ) (Answer[T], error) {
@@ -61,25 +65,33 @@ func DoWithPolicy[T any](
 	var outcome ended
 	began := now()
 	inner := &innerCalls{service: service, related: Outcome{Result: Success}}
+	defer func() {
+		if outcome.Kind == "panic" {
+			store.invalidate(fallback.cacheKey())
+		}
+	}()
 	value, err := guard(ctx, service, nil, func(ctx context.Context) (T, error) {
 		inner.attach(ctx)
 		return call(ctx)
 	}, &outcome)
-	hasFailed, haveSucceeded := inner.verdict()
+	hasFailed, haveSucceeded, hasOutage := inner.verdict()
 	rule := store.ruleFor(service)
-	// An error that the application counts as a success is an answer too.
-	isExcused := outcome.isChosen && outcome.Result == Success
+	hidesFailure := err == nil && outcome.Result == Success && hasFailed
+	mayBeDenied := outcome.isNegative() || inner.hasNegativeAnswer.Load() || hidesFailure && !hasOutage
+	if err != nil {
+		found := attributionOf(ctx, err, rule.listed, 0)
+		mayBeDenied = mayBeDenied || found == denial || found == unattributed && !hasOutage
+	}
 	if err == nil && haveSucceeded && rule.strategy == cachedResponse {
 		fallback.remember(service, store, rule, value, began)
-	} else if outcome.isNegative() || isExcused || inner.hasNegativeAnswer.Load() {
+	} else if mayBeDenied {
 		store.invalidate(fallback.cacheKey())
 	}
-	hidesFailure := err == nil && outcome.Result == Success && hasFailed
 	if !hidesFailure && (err == nil || !needsFallback(ctx, err, outcome, began)) {
 		return Answer[T]{Value: value, Source: SourceFresh}, err
 	}
 	if rule.hasValues() {
-		answer, isFound := fallback.substitute(service, store, rule)
+		answer, isFound := fallback.substitute(service, store, rule, mayBeDenied)
 		if service.fellBack(err, byPolicy, isFound); isFound {
 			if hidesFailure {
 				discard(value)
@@ -115,7 +127,7 @@ func (f Fallback[T]) remember(service *Service, store *fallbackStore, rule fallb
 	}
 }
 
-func (f Fallback[T]) substitute(service *Service, store *fallbackStore, rule fallbackRule) (answer Answer[T], isFound bool) {
+func (f Fallback[T]) substitute(service *Service, store *fallbackStore, rule fallbackRule, mayBeDenied bool) (answer Answer[T], isFound bool) {
 	defer service.logFallbackPanic()
 	if rule.strategy == defaultValue {
 		err := json.Unmarshal([]byte(rule.json), &answer.Value)
@@ -125,7 +137,8 @@ func (f Fallback[T]) substitute(service *Service, store *fallbackStore, rule fal
 		answer.Source = SourceDefault
 		return answer, err == nil
 	}
-	if entry := store.find(f.cacheKey(), now()); entry != nil {
+	// A concurrent call may have stored a new result since the eviction.
+	if entry := store.find(f.cacheKey(), now()); entry != nil && !mayBeDenied {
 		return Answer[T]{f.clone(*entry.value.(*T)), SourceCached, now() - entry.stored}, true
 	}
 	return answer, false

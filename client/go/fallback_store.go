@@ -23,6 +23,7 @@ type fallbackRule struct {
 	ageMax               time.Duration
 	entriesMax, bytesMax int64 // Zero unless the strategy caches.
 	json                 string
+	listed               []string // The names in the policy's exceptions, and after a "!" those in its ignore.
 }
 
 func (r fallbackRule) hasValues() bool {

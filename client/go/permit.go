@@ -89,6 +89,8 @@ type ended struct {
 	isChosen bool          // By the application, with WithOutcome.
 	// Empty, or the result that is reported instead. Fallbacks, retries and enclosing guards still see the outcome.
 	countsAs Result
+	// Of its error. It is examined only inside [DoWithPolicy].
+	attribution attribution
 }
 
 // since returns the call with its duration, if it is timed.
@@ -123,7 +125,7 @@ func (s *Service) acquireFor(ctx context.Context, choice *choice, second *second
 		if g.began != 0 {
 			p.began = now()
 		}
-		p.observer.note(p.service.name, Outcome{Result: Success})
+		p.observer.note(p.service.name, ended{Result: Success})
 		p.startWatched()
 		return p, nil
 	} else if g != nil {
@@ -144,11 +146,12 @@ func (s *Service) acquireFor(ctx context.Context, choice *choice, second *second
 		p.hasInnerFailure = true
 		p.report(Outcome{Result: Cancelled})
 		if rejection, ok := err.(*RejectedError); ok {
+			p.observer.noteOutage(p.service.name)
 			s.agent.events().rejected(ctx, s.name, rejection)
 		}
 		return nil, err
 	}
-	p.observer.note(p.service.name, Outcome{Result: Success})
+	p.observer.note(p.service.name, ended{Result: Success})
 	p.startWatched()
 	p.own.service = p.service.name
 	if p.own.honour != nil {
@@ -218,7 +221,7 @@ func (p *permitState) end(call ended) {
 	p.mutex.Lock()
 	p.noteHang(call)
 	if !p.hasEnded && call.Result != Success && !hasLost {
-		p.observer.note(p.service.name, call.Outcome)
+		p.observer.note(p.service.name, call)
 		p.attempt.Load().noteAnswer(call.Outcome, nil)
 	}
 	own, hasEnded, hasInnerFailure := p.held, p.hasEnded, p.hasInnerFailure

@@ -94,7 +94,10 @@ func (f fields) decision(of *tally) *decision {
 }
 
 func (f fields) fallback() fallbackRule {
-	return fallbackRule{strategy: f.text(2), ageMax: f.duration(3), entriesMax: f.number(4), bytesMax: f.number(5), json: f.text(6)}
+	return fallbackRule{
+		strategy: f.text(2), ageMax: f.duration(3), entriesMax: f.number(4), bytesMax: f.number(5), json: f.text(6),
+		listed: strings.Split(f.text(7), ","),
+	}
 }
 
 // allowsAll returns whether all calls are allowed without a permit. The decision may be nil, as for isForcedOpen.

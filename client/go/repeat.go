@@ -161,7 +161,7 @@ func (c *repeatableCall[T]) finish(chosen *attempt[T]) {
 	}
 	if chosen != nil {
 		// The policy's fallback must not replace a good result because the other attempt has failed.
-		chosen.permit.observer.note(chosen.permit.service.name, chosen.outcome.Outcome)
+		chosen.permit.observer.note(chosen.permit.service.name, chosen.outcome)
 	}
 	c.asked.report(isSaved)
 }

@@ -59,10 +59,11 @@ async fn main() -> Result<(), Box<dyn Error>> {
     Ok(())
 }
 
+/// Reports the status, so that a 503 is a failure and a 403 is not. A cache answers only the former.
 fn judge(ended: &Result<reqwest::Response, reqwest::Error>) -> CallReport {
     match ended {
         Ok(answer) => http_answer(answer.status(), answer.headers()),
-        Err(_) => CallReport::failure("connect"),
+        Err(error) => CallReport::of_error(error, "connect"),
     }
 }
 

@@ -3,12 +3,13 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use breaker_client::wire::{Failure, FallbackKind, FallbackUse, Response, VERSIONS};
+use breaker_client::wire::{Failure, FallbackKind, FallbackRule, FallbackUse, LISTED_SUFFIX, Response, VERSIONS};
 
 use super::convert::answers;
 use super::{Asker, Driver};
 use crate::config::{Config, Fallback};
 use crate::core::name::ServiceName;
+use crate::core::outcome::Kind;
 use crate::core::time::MonoTime;
 use crate::notices::{Source, notice};
 
@@ -32,6 +33,10 @@ enum Usage {
 impl Driver {
     /// Returns the service's configured fallback. The request shows that a client uses it.
     pub(super) fn fallback(&mut self, asker: Asker<'_>, service: &str) -> Result<Response, Failure> {
+        if let Some(service) = service.strip_suffix(LISTED_SUFFIX) {
+            let services = listed_errors(&self.engine.config, &answers::name(service)?);
+            return Ok(Response::Fallback(FallbackRule::AlternativeServices { services }));
+        }
         let name = answers::name(service)?;
         self.mark_fallback_used(&name);
         let version = self.version(asker).unwrap_or(VERSIONS.max);
@@ -67,7 +72,8 @@ impl Driver {
             return;
         }
         let is_changed = |name: &ServiceName| config.fallback_for(name) != next.fallback_for(name);
-        for (slot, _) in self.engine.services().taken().filter(|(_, of)| of.is_located && is_changed(&of.name)) {
+        let is_due = |name| is_changed(name) || listed_errors(config, name) != listed_errors(next, name);
+        for (slot, _) in self.engine.services().taken().filter(|(_, of)| of.is_located && is_due(&of.name)) {
             self.subscriptions.mark_fallback_changed(slot);
         }
         self.fallback_usage.by_owner.retain(|name, _| !is_changed(name) && owner(next, name).as_ref() == Some(name));
@@ -114,6 +120,17 @@ impl Driver {
             }
         }
     }
+}
+
+/// The names by which a library tells whether its cache may answer an unknown error: the policy's `exceptions`, and
+/// its `ignore` with a `!` before each.
+pub(super) fn listed_errors(config: &Config, service: &ServiceName) -> Vec<String> {
+    if !matches!(config.fallback_for(service), Some(Fallback::CachedResponse { .. })) {
+        return Vec::new();
+    }
+    let policy = config.policy_of(service);
+    let ignored = policy.ignore.iter().map(|kind| format!("!{}", kind.stem()));
+    policy.exceptions.iter().map(Kind::stem).chain(ignored).collect()
 }
 
 /// The highest level of a path with the same fallback, so that a guard around the calls to instances covers them all.

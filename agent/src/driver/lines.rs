@@ -12,6 +12,7 @@ use breaker_client::wire::{
 
 use super::convert::answers;
 use super::decisions::purpose;
+use super::fallbacks::listed_errors;
 use super::rejections::RejectedBy;
 use super::subscriptions::Subscription;
 use super::{Asker, Driver};
@@ -81,8 +82,9 @@ impl Driver {
         let mut services = self.subscriptions.take_changed_fallbacks(turn.connection);
         services.extend(requests.iter().filter_map(|request| self.subscribes_to(turn, request)).map(Arc::from));
         let line = |service: Arc<str>| {
-            let fallback = self.engine.config.fallback_for(&answers::name(&service).ok()?);
-            Some(LineReply::Fallback { service, rule: answers::fallback(fallback, VERSIONS.max) })
+            let (config, name) = (&self.engine.config, answers::name(&service).ok()?);
+            let rule = answers::fallback(config.fallback_for(&name), VERSIONS.max);
+            Some(LineReply::Fallback { service, rule, listed: listed_errors(config, &name) })
         };
         services.into_iter().filter_map(line).collect()
     }

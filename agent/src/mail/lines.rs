@@ -118,6 +118,8 @@ pub enum LineReply {
     Fallback {
         service: Arc<str>,
         rule: FallbackRule,
+        /// The errors that the policy lists, for a cache.
+        listed: Vec<String>,
     },
     Forget {
         service: Arc<str>,

@@ -186,7 +186,10 @@ pub fn write(reply: &LineReply, out: &mut String) {
                 .field(u8::from(role.enforced_ppm == 0))
                 .field(role.enforced_ppm)
         }
-        LineReply::Fallback { service, rule } => line.verb("fallback").field(service).fallback(rule),
+        LineReply::Fallback { service, rule, listed } => {
+            line.verb("fallback").field(service).fallback(rule);
+            if listed.is_empty() { &mut line } else { line.field(listed.join(",")) }
+        }
         LineReply::Forget { service } => line.verb("forget").field(service),
         LineReply::Granted { wait_us, terms } => line.verb("granted").field(wait_us).terms(terms),
         LineReply::Rejected { wait_us, rejection } => line.verb("rejected").field(wait_us).rejection(rejection),

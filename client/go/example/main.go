@@ -48,6 +48,7 @@ func price(ctx context.Context, web *http.Client) (string, error) {
 	}
 	defer func() { _ = response.Body.Close() }()
 	if response.StatusCode != http.StatusOK {
+		// With its status, a guard can tell an outage from a denial.
 		return "", breakerd.WithOutcome(errors.New(response.Status), breakerd.OutcomeOfStatus(response.StatusCode, response.Header))
 	}
 	body, err := io.ReadAll(response.Body)

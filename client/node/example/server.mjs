@@ -13,7 +13,8 @@ const app = express();
 app.get("/price", guardRoute(client.service("payments"), { fallback }), async (request, response) => {
   try {
     const answer = await fetchPayments(PAYMENTS_URL, { signal: AbortSignal.timeout(2000) });
-    if (!answer.ok) throw new Error(`HTTP ${answer.status}`);
+    // With its status, a guard can tell an outage from a denial.
+    if (!answer.ok) throw Object.assign(new Error(`HTTP ${answer.status}`), { status: answer.status });
     response.type("text").send(`price: ${await answer.text()}`);
   } catch (error) {
     fallback(request, response, rejectionOf(error) ?? error);

@@ -9,6 +9,7 @@ import { Limit, waitForPermit } from "./call/limit";
 import { type Agent, announceRejection, enclosingPermit, Permit, PlainCall } from "./call/permit";
 import { Choice, type PickRule } from "./choose/choice";
 import type { State } from "./events";
+import { attributionOf, isOutage } from "./outcome/attribution";
 import { outcomeOfError, rejectionOf } from "./outcome/errors";
 import {
   ABORTED,
@@ -83,8 +84,8 @@ interface Judgement<F> {
 interface RunOptions<F> extends GuardOptions<F> {
   /** Replaces `fallback`, and counts its own attempts. */
   readonly [RECOVER]?: (error: unknown) => Promise<F>;
-  /** Runs after an error, before any fallback. */
-  readonly [ON_ERROR]?: (isNegativeAnswer: boolean) => void;
+  /** Runs after an error, before any fallback. `classified` is the result of `classify`. */
+  readonly [ON_ERROR]?: (error: unknown, outcome: Outcome, classified: Outcome | undefined) => void;
 }
 
 const RECOVER = Symbol("recover");
@@ -261,6 +262,10 @@ export class Service {
    * `key` identifies the result in a cache that all calls to the service share. It must therefore contain the operation
    * and everything that the result depends on.
    *
+   * The cache answers only rejections and the service's failures. An error of your own evicts the key instead, unless it
+   * has a failure's `status` or such a `cause`, follows a failure that a nested guard has seen, or is a failure by
+   * `classify` or the policy's `exceptions`. Each member of an `AggregateError` must qualify.
+   *
    * A result is not cached if its key is not a string, or if the result contains a `Response` or a stream. Plain
    * objects, arrays, maps, sets, dates and buffers are copied, and instances of other classes are shared. Strings, keys
    * and buffers count towards `max_bytes` with their size in bytes, and any other value counts as 8 bytes.
@@ -274,13 +279,18 @@ export class Service {
     let answer: Answer<T | F> | undefined;
     const began = performance.now();
     const inner = new InnerCalls(this.name);
-    const invalidateIfNegative = (isNegativeAnswer: boolean): void => {
-      if (inner.hasNegativeAnswer || (isNegativeAnswer && !inner.hasFailed))
-        this.agent.usePolicy(this.name, fallback).invalidate(key);
-    };
     const recovering: RunOptions<T | F> = {
       ...others,
-      [ON_ERROR]: invalidateIfNegative,
+      [ON_ERROR]: (error, outcome, classified) => {
+        const policy = this.agent.usePolicy(this.name, fallback);
+        const isAttributed =
+          (options.signal?.aborted && error === options.signal.reason) ||
+          (classified && isMark(classified)
+            ? classified.result !== "success" && !isNegative(classified)
+            : (attributionOf(error, policy.listed) ?? inner.outage !== undefined));
+        if (!isAttributed || inner.hasNegativeAnswer || (isNegative(outcome) && !inner.hasFailed))
+          policy.invalidate(key);
+      },
       [RECOVER]: async (error) => {
         answer = await this.answer<T | F>(key, error, fallback);
         if (!answer) throw error;
@@ -292,7 +302,12 @@ export class Service {
     const outcome = outcomeOfValue(value);
     const policy = this.agent.usePolicy(this.name, fallback);
     if (outcome === SUCCESS && inner.haveSucceeded) policy.store(key, value, began);
-    else invalidateIfNegative(isNegative(outcome));
+    else if (
+      inner.hasNegativeAnswer ||
+      isNegative(outcome) ||
+      (inner.hasFailed && !inner.outage && !isFailure(outcome))
+    )
+      policy.invalidate(key);
     if (isFailure(outcome) || inner.hasFailed) {
       const error = Object.assign(new Error(`${this.name} returned a failed response`), { response: value });
       answer = await this.answer<T | F>(key, error, fallback);
@@ -346,12 +361,11 @@ export class Service {
     const byDefault = outcomeOfError(error);
     // A rejection is not the application's to classify.
     const isRejection = byDefault === CANCELLED;
-    const outcome = (classify && !isRejection ? this.classified(error, classify) : undefined) ?? byDefault;
+    const classified = classify && !isRejection ? this.classified(error, classify) : undefined;
+    const outcome = classified ?? byDefault;
     const deadline = outcome === ABORTED && !signal?.aborted ? permit.missedDeadline() : undefined;
     permit.report(deadline ?? outcome);
-    // An error that `classify` counts as a success is an answer too.
-    const isExcused = outcome.result === "success" && byDefault.result !== "success";
-    options[ON_ERROR]?.(!signal?.aborted && (isNegative(outcome) || isExcused));
+    options[ON_ERROR]?.(error, signal?.aborted ? CANCELLED : outcome, classified);
     const hasFailed = deadline !== undefined || (signal?.aborted ? outcome.result === "timeout" : isUnserved(outcome));
     const wasNotMade = outcome.result === "cancelled" && outcome !== CALLERS_ACT;
     if (!isRejection) rememberOutcome(error, hasFailed ? (deadline ? TIMEOUT : outcome) : CALLERS_ACT);
@@ -391,6 +405,11 @@ export class Service {
       if (!isDrill(error)) this.agent.fellBack(this.name, "function", answered);
     }
   }
+}
+
+/** Whether `classify` has decided, and has not only passed on what `outcomeOfError` makes of an unknown error. */
+function isMark(classified: Outcome): boolean {
+  return !isFailure(classified) || isOutage(classified);
 }
 
 function isDrill(error: unknown): boolean {

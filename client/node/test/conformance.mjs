@@ -19,16 +19,32 @@ const queued = [];
 const releases = [];
 const streams = [];
 
+class AppError extends Error {}
+class DeniedError extends AppError {}
+
 async function act(action) {
+  if (action === "denied") throw new DeniedError("no access");
   const fields = {
     fail: { code: "ECONNREFUSED" },
     timeout: { code: "ETIMEDOUT" },
     ignored: { status: 404 },
     unpaid: { status: 402 },
+    busy: { status: 503 },
+    forbidden: { code: "EACCES" },
     cancelled: { name: "AbortError" },
   }[action];
   if (fields) throw Object.assign(new Error(action), fields);
   if (action === "slow") await sleep(200);
+}
+
+async function takeSteps(steps) {
+  for (const [action, name] of steps.split(",").map((step) => step.split(":").reverse()))
+    await (name
+      ? client
+          .service(name)
+          .guard(() => act(action))
+          .catch(describe)
+      : act(action));
 }
 
 function call([name, ...inner], action, isOutermost = true) {
@@ -171,10 +187,10 @@ const commands = {
     sleep(Number(ms)).then(() => controller.abort());
     get(url, controller.signal).catch(describe);
   },
-  fallback: (name, key, action, result, own) =>
+  fallback: (name, key, steps, result, own) =>
     client
       .service(name)
-      .guardWithPolicy(key, () => act(action).then(() => result), own === "own" ? { fallback() {} } : {})
+      .guardWithPolicy(key, () => takeSteps(steps).then(() => result), own === "own" ? { fallback() {} } : {})
       .then(({ source, value, ageMs }) => {
         const age = source === "cached" ? ` ${Math.floor(ageMs)}` : "";
         return source === "fallback" ? "own" : `${source} ${value}${age}`;

@@ -7,7 +7,7 @@ import { test } from "node:test";
 import { FakeClient, guardFetch } from "breakerd";
 import pRetry from "p-retry";
 
-const DOWN = new Error("down");
+const DOWN = Object.assign(new Error("down"), { code: "ECONNREFUSED" });
 
 function caching(context, limits) {
   context.mock.method(console, "warn", () => {});

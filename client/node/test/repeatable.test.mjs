@@ -284,7 +284,8 @@ test("a policy's fallback sees only the attempt that the caller gets", async (co
   client.cacheResponses("pay", 60_000);
   await teach(context, pay);
   await cached([hang, echo]);
-  assert.equal((await cached([refuse, refuse])).value, "b");
+  const reset = () => Promise.reject(Object.assign(new Error("reset"), { code: "ECONNRESET" }));
+  assert.equal((await cached([reset, reset])).value, "b");
   assert.deepEqual(await cached([first, () => refuse(setImmediate(first.resolve, "a"))]), {
     source: "fresh",
     value: "a",

@@ -24,6 +24,7 @@ from .base.wire import (
     FALLBACK,
     GRANTED,
     INVALID_NAME,
+    LISTED_SUFFIX,
     REJECTED,
     RULE,
     UNKNOWN_SERVICE,
@@ -426,12 +427,19 @@ class Client:
             if answer[0] == RULE:
                 rule.update(*answer[1])
 
+        def take_listed(answer: Answer) -> None:
+            rule.listed = answer[1][1] if answer[0] == RULE else []
+
+        def ask(session: Session) -> None:
+            session.request(pack("nt", FALLBACK, path), self._patience(session, is_awaited), take)
+            if rule.current and rule.current[0] == "cached_response":
+                session.request(pack("nt", FALLBACK, path + LISTED_SUFFIX), self._patience(session, is_awaited), take_listed)
+
         if rule.current is None or monotonic() - rule.asked_at > RULE_INTERVAL:
             rule.asked_at = monotonic()
             is_awaited |= rule.current is None
             with suppress(*TROUBLE):
-                request = pack("nt", FALLBACK, path)
-                self._converse(lambda session: session.request(request, self._patience(session, is_awaited), take))
+                self._converse(ask)
         return rule
 
     def _choice(self, service: Service, instances: Collection[str], *, is_ordered: bool, is_repeatable: bool) -> Function:

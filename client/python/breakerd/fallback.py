@@ -15,10 +15,11 @@ from .base.wire import CACHED, DEFAULT, DEGRADED
 from .cache.cache import Cache, Key, Limits
 from .cache.sharing import CacheScope
 from .call.inner import InnerCalls
+from .outcome.attribution import attribution
 from .outcome.causes import is_control_flow, rejection_in
 from .outcome.classifier import Classifier, Classify
 from .outcome.outcomes import FAILURES, GOOD, as_reported, is_negative, is_unserved, of_answer
-from .outcome.results import IGNORED, SUCCESS
+from .outcome.results import IGNORED
 
 Function = Callable[..., Any]
 
@@ -41,6 +42,7 @@ class Rule:
 
     def __init__(self) -> None:
         self.current: tuple[Any, ...] | None = None  # The strategy, then its fields in protocol order.
+        self.listed: list[str] = []  # The errors in the policy's lists, as `attribution` takes them.
         self.asked_at = -math.inf
         self.cache = Cache()
         self._logged: str | None = None
@@ -88,7 +90,8 @@ class Fallbacks:
         try:
             value = self.guard(inner.run, None, args, kwargs, classifier)
         except Exception as error:
-            if self._lets_pass(key, error, inner, classifier) or (answer := self._instead(key, error, args, kwargs)) is None:
+            key = self._unless_denied(key, error, inner, classifier)
+            if _lets_pass(error, inner) or (answer := self._instead(key, error, args, kwargs)) is None:
                 raise
             return answer
         if inspect.iscoroutine(value):
@@ -108,10 +111,8 @@ class Fallbacks:
         try:
             value = await self.guard(inner.run_async, None, args, kwargs, classifier)
         except Exception as error:
-            if (
-                self._lets_pass(key, error, inner, classifier)
-                or (answer := await self._instead_async(key, error, args, kwargs)) is None
-            ):
+            key = self._unless_denied(key, error, inner, classifier)
+            if _lets_pass(error, inner) or (answer := await self._instead_async(key, error, args, kwargs)) is None:
                 raise
             return answer
         if (
@@ -135,24 +136,27 @@ class Fallbacks:
         mistakes.warn("key of a fallback", key, "expected a string or an integer, so the call does not use the cache")
         return None
 
-    def _invalidate_if_negative(self, key: Key | None, is_negative: bool, inner: InnerCalls) -> None:
-        if key is not None and (inner.has_negative_answer or (is_negative and not inner.has_failed)):
-            self.client._rule(self.path, is_awaited=False).cache.invalidate(key)
-
-    def _lets_pass(self, key: Key | None, error: Exception, inner: InnerCalls, classifier: Classifier | None) -> bool:
-        """Returns whether an exception needs no fallback, and updates the cache."""
-        result, kind, _ = as_reported(error)
-        is_classified = classifier is not None and classifier.outcome is not None
-        self._invalidate_if_negative(key, is_negative(result, kind) or (is_classified and result == SUCCESS), inner)
-        hides_failure = inner.has_failed and result == IGNORED
-        return is_control_flow(error) or not (hides_failure or is_unserved(error) or rejection_in(error))
+    def _unless_denied(self, key: Key | None, error: Exception, inner: InnerCalls, classifier: Classifier | None) -> Key | None:
+        """Returns the key if the cache may answer this exception, and otherwise evicts it."""
+        if key is None:
+            return None
+        rule = self.client._rule(self.path, is_awaited=not _lets_pass(error, inner))
+        decided = classifier and classifier.outcome
+        is_attributed = decided[0] in FAILURES if decided else attribution(error, rule.listed)
+        if is_attributed is None:
+            is_attributed = inner.outage is not None
+        if is_attributed and not inner.has_negative_answer and (inner.has_failed or not is_negative(*as_reported(error)[:2])):
+            return key
+        rule.cache.invalidate(key)
+        return None
 
     def _accepts(self, key: Key | None, value: object, inner: InnerCalls, classifier: Classifier | None) -> bool:
         """Returns whether a result needs no fallback, and updates the cache."""
         outcome = (classifier and classifier.outcome) or of_answer(value)
         is_good = outcome == GOOD and inner.have_succeeded
-        if not is_good:
-            self._invalidate_if_negative(key, is_negative(*outcome[:2]), inner)
+        hides_denial = inner.has_failed and inner.outage is None and outcome[0] not in FAILURES
+        if key is not None and not is_good and (inner.has_negative_answer or is_negative(*outcome[:2]) or hides_denial):
+            self.client._rule(self.path, is_awaited=False).cache.invalidate(key)
         if outcome[0] in FAILURES or inner.has_failed:
             return False
         if self.key:
@@ -215,6 +219,12 @@ def falling_back(client: RuleSource, path: str, error: Exception | None) -> Iter
 async def resolved(value: Any) -> Any:
     """Awaits a value if it is awaitable."""
     return await value if inspect.isawaitable(value) else value
+
+
+def _lets_pass(error: Exception, inner: InnerCalls) -> bool:
+    """Returns whether an exception needs no fallback."""
+    hides_failure = inner.has_failed and as_reported(error)[0] == IGNORED
+    return is_control_flow(error) or not (hides_failure or is_unserved(error) or rejection_in(error))
 
 
 def _is_drill(error: Exception | None) -> bool:

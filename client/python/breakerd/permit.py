@@ -16,6 +16,7 @@ from .call.attempt_scope import attempt_scope
 from .call.own_queue import OwnQueue
 from .call.stalls import Histories
 from .call.strikes import Strikes
+from .outcome.attribution import attribution
 from .outcome.causes import attribute, leaves, rejection_in
 from .outcome.classifier import Classifier
 from .outcome.marks import Mark, mark_of, set_mark
@@ -102,6 +103,7 @@ class Permit:
         "_is_excused",
         "_is_honoured",
         "_is_tracked",
+        "_is_unattributed",
         "_lender",
         "_may_retry",
         "_moment",
@@ -119,7 +121,8 @@ class Permit:
     )
     _classifier: Classifier  # Set only for a guard with `classify`.
     _is_honoured: bool  # Set only if the call is allowed for the sake of an outer guard.
-    _unless_success: Callable[[int, str | None], None]  # Set only inside a call with a fallback.
+    _is_unattributed: bool  # Set only inside a call with a fallback, for an exception that may be a denial.
+    _unless_success: Callable[[int, str | None, bool], None]  # Set only inside a call with a fallback.
 
     def __init__(
         self,
@@ -354,11 +357,14 @@ class Permit:
                 # This prevents a retry. Outer guards disregard a mark without a service.
                 set_mark(error, Mark("", 0, threading.get_ident(), is_callers=True))
             return
+        is_guessed = hasattr(self, "_unless_success") and outcome in (None, of_error(error)) and not attribution(error)
         outcome, service, decided = outcome or of_error(error), self._service(), None
         if hasattr(self, "_classifier") and not is_interruption(error) and rejection_in(error) is None:
             decided = self._classify(error, outcome)
         if decided is not None:
             outcome, is_callers = decided, decided[0] not in FAILURES
+        elif is_guessed:
+            self._is_unattributed = True
         if outcome[0] in FAILURES and self._follows_wait() and is_callers_deadline(error, self._took_us() or 0):
             outcome = (ABANDONED, None, SERVICE)
         if service is not None and self._began is not None:
@@ -399,7 +405,8 @@ class Permit:
                 outcome, kind, origin, classes = CANCELLED, loss, SERVICE, ()
             self._note_hang(outcome)
             if hasattr(self, "_unless_success"):
-                self._unless_success(outcome, kind)
+                is_outage = (outcome in FAILURES or kind == "http_408") and not hasattr(self, "_is_unattributed")
+                self._unless_success(outcome, kind, is_outage)
         call = (
             outcome,
             self._took_us() if took_us is None else took_us,

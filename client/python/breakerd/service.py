@@ -414,9 +414,10 @@ class Service:
         cached if the last guard or adapter inside the function did not succeed, or if one of several concurrent inner calls
         failed. If the failed inner call shared this call's permit, the fallback answers.
 
-        An answer that counts as ignored, such as a 403 or 404 but not a 408, evicts the key's cached result. So does an
-        exception that `classify` declares a success. An ignored answer to an inner guard also evicts the result, unless the
-        outer call then succeeds. An error that is ignored only because the policy lists it under `ignore` evicts nothing.
+        An answer that counts as ignored, such as a 403 or 404 but not a 408, evicts the key's cached result. An ignored answer
+        to an inner guard does too, unless the outer call then succeeds. So does an exception of your own, unless it is raised
+        `from` a failure of the service, follows one that an inner guard has seen, or is a failure by `classify` or the policy's
+        `exceptions`. An implicit `__context__` is not enough, and each member of a group must qualify.
         """
         if not callable(key):
             raise TypeError(f"the key must be a function of the call's arguments, not {key!r}")

@@ -26,12 +26,23 @@ class UnpaidError(Exception):
     status = 402
 
 
+class BusyError(Exception):
+    status = 503
+
+
+class AppError(Exception):
+    pass
+
+
+class DeniedError(AppError):
+    pass
+
+
 def act(action):
     errors = {"fail": ConnectionRefusedError, "timeout": TimeoutError, "ignored": NotFoundError, "cancelled": CancelledError}
+    errors |= {"unpaid": UnpaidError, "busy": BusyError, "denied": DeniedError, "forbidden": PermissionError}
     if action in errors:
         raise errors[action]
-    if action == "unpaid":
-        raise UnpaidError
     if action == "slow":
         time.sleep(0.2)
 
@@ -198,13 +209,22 @@ class Application:
         retrying = tenacity.Retrying(retry=retries.retry, wait=retries.wait)
         return describe(lambda: str(retrying(session.get, url, timeout=20).status_code))
 
-    def fallback(self, name: str, key: str, action: str, value: str, own: str) -> str:
+    def fallback(self, name: str, key: str, steps: str, value: str, own: str) -> str:
         decorate = self.client.service(name).policy_fallback(
             key=lambda: key, cache="values", fallback=str if own == "own" else None
         )
 
+        def work() -> str:
+            for step in steps.split(","):
+                if ":" in step:
+                    with suppress(Exception):
+                        self.client.service(step.partition(":")[0]).call(act, step.partition(":")[2])
+                else:
+                    act(step)
+            return value
+
         def run() -> str:
-            answer = decorate(lambda: act(action) or value)()
+            answer = decorate(work)()
             age = f" {int(answer.age * 1000)}" if answer.source == "cached" else ""
             return "own" if answer.source == "fallback" else f"{answer.source} {answer.value}{age}"
 

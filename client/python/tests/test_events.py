@@ -51,7 +51,11 @@ class Events(Stage):
         agent, events = self.agent("fallback: {strategy: cached_response, max_age: 10m}"), []
         client = self.client(agent)
         client.listen(events.append)
-        call = client.service("pay").policy_fallback(key=lambda _: "key")(int)
+
+        def classify(ending: object) -> str | None:
+            return "failure" if isinstance(ending, ValueError) else None
+
+        call = client.service("pay").policy_fallback(key=lambda _: "key", classify=classify)(int)
         call("7")
 
         def in_child() -> None:

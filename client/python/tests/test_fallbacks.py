@@ -118,18 +118,18 @@ class Fallbacks(unittest.TestCase):
             items: list[int]
 
         self.call(Cart([1])).value.items.append(2)
-        self.call(OSError()).value.items.append(3)
-        self.assertEqual(self.call(OSError()).value, Cart([1]))
+        self.call(ConnectionError()).value.items.append(3)
+        self.assertEqual(self.call(ConnectionError()).value, Cart([1]))
         self.client.default_value("pay", [1])
-        self.call(OSError()).value.append(2)
-        self.assertEqual(self.call(OSError()), breakerd.Answer([1], "default"))
+        self.call(ConnectionError()).value.append(2)
+        self.assertEqual(self.call(ConnectionError()), breakerd.Answer([1], "default"))
 
     def test_one_shot_results_are_neither_read_nor_cached(self) -> None:
         unread = response(200)
         for value in (unread, [unread], httpx.Response(200, content=iter([b"a"])), iter([1]), io.BytesIO(), (n for n in "a")):
             self.call("older")
             self.assertEqual(self.call(value).source, "fresh")
-            self.assertRaises(OSError, self.call, OSError())
+            self.assertRaises(OSError, self.call, ConnectionError())
         self.assertEqual(unread.raw.tell(), 0)
 
     def test_a_failed_response_is_replaced_and_closed(self) -> None:
@@ -164,11 +164,11 @@ class Fallbacks(unittest.TestCase):
                 ("host 503 200", "fresh", "host 503 200"),
             ):
                 self.call("good")
-                self.assertEqual((call(calls).source, self.call(OSError()).value), (source, kept), calls)
+                self.assertEqual((call(calls).source, self.call(ConnectionError()).value), (source, kept), calls)
 
     def test_async_failures_fall_back_and_cancellations_do_not(self) -> None:
         call = self.decorate(give_async)
-        self.assertEqual([asyncio.run(call(value)).value for value in (1, OSError(), response(503))], [1, 1, 1])
+        self.assertEqual([asyncio.run(call(value)).value for value in (1, ConnectionError(), response(503))], [1, 1, 1])
         self.assertRaises(asyncio.CancelledError, asyncio.run, call(asyncio.CancelledError()))
         self.assertRaises(TypeError, self.decorate(lambda value: give_async(value)), 1)
 
@@ -186,7 +186,7 @@ class Fallbacks(unittest.TestCase):
     def test_the_fallback_follows_the_last_retry(self) -> None:
         retries = self.pay.retries(backoff=0)
         call = self.decorate(tenacity.retry(retry=retries.retry, wait=retries.wait)(self.pay.guard(give_async)))
-        self.assertEqual([asyncio.run(call(value)).source for value in (1, OSError())], ["fresh", "cached"])
+        self.assertEqual([asyncio.run(call(value)).source for value in (1, ConnectionError())], ["fresh", "cached"])
         self.assertEqual([outcome.result for outcome in self.client.outcomes("pay")], ["success"] + ["failure"] * 3)
 
     def test_retries_wait_as_asked_within_the_deadline(self) -> None:

@@ -52,10 +52,15 @@ impl CallReport {
     ///   so does a gRPC status that tonic has received.
     /// - Any other error is a failure of this `kind`, marked as this host's fault if [`is_own_fault`] says so.
     ///
+    /// A cache of responses does not answer such an error if `kind` is `connect` or `error`, unless it is a network
+    /// error. Any other `kind` marks it as the service's failure, except for [`io::ErrorKind::PermissionDenied`].
+    ///
     /// For a refused connection, the class `ECONNREFUSED` is appended to the kind `connect`, so that a dead service
     /// trips as soon as it reaches the policy's thresholds. Policies and views see only the kind.
     #[must_use]
     pub fn of_error(error: &(dyn Error + 'static), kind: &str) -> Self {
+        #[cfg(feature = "fallback")]
+        crate::call::inner_outcome::record_error(kind, || super::attribution::of_error(error, kind));
         if has_cause(error, &|cause| cause.is::<Rejected>() || begins_with(cause, &UPLOAD_FAILED)) {
             Self::of(Outcome::Cancelled)
         } else if has_cause(error, &|cause| begins_with(cause, &NOT_SENT)) {
@@ -115,7 +120,7 @@ impl CallReport {
 }
 
 /// Returns whether a connection could not be made, or was lost.
-fn is_connection_error(error: &(dyn Error + 'static)) -> bool {
+pub(super) fn is_connection_error(error: &(dyn Error + 'static)) -> bool {
     use io::ErrorKind::{BrokenPipe, ConnectionAborted, ConnectionRefused, ConnectionReset};
     let mut kinds = causes(error).filter_map(|cause| Some(cause.downcast_ref::<io::Error>()?.kind()));
     kinds.any(|kind| matches!(kind, BrokenPipe | ConnectionAborted | ConnectionRefused | ConnectionReset))
@@ -166,7 +171,7 @@ pub(crate) fn is_of_a_request(error: &(dyn Error + 'static)) -> bool {
 }
 
 #[cfg(feature = "reqwest")]
-fn reqwest_error<'e>(cause: &'e (dyn Error + 'static)) -> Option<&'e reqwest::Error> {
+pub(super) fn reqwest_error<'e>(cause: &'e (dyn Error + 'static)) -> Option<&'e reqwest::Error> {
     match cause.downcast_ref() {
         Some(reqwest_middleware::Error::Reqwest(error)) => Some(error),
         _ => cause.downcast_ref(),
@@ -190,7 +195,7 @@ fn is_timeout(cause: &(dyn Error + 'static)) -> bool {
     }
 }
 
-fn begins_with(cause: &dyn Error, messages: &[&str]) -> bool {
+pub(super) fn begins_with(cause: &dyn Error, messages: &[&str]) -> bool {
     let text = cause.to_string();
     messages.iter().any(|message| text.starts_with(message))
 }

@@ -79,7 +79,8 @@ impl<T: Clone> WithFallback<T> {
     }
 
     /// Calls the service, and tries the fallbacks if the call is rejected, or fails according to `classify`. `call`
-    /// calls the service that it is given. `key` identifies the response in the cache.
+    /// calls the service that it is given. `key` identifies the response in the cache, as in
+    /// [`fallback::WithFallback::call`].
     ///
     /// # Errors
     /// The primary service's [`CallError`], if no fallback has an answer.
@@ -91,7 +92,8 @@ impl<T: Clone> WithFallback<T> {
     ) -> Result<Answer<T>, CallError<E>> {
         self.service.thread.wait_for(self.fallbacks.refresh());
         let inner = InnerOutcome::begin();
-        let attempt = |service: &Service| service.attempt(|| inner.observe_blocking(|| call(service)), &classify);
+        let classify = |result: &Result<T, E>| inner.observe_blocking(|| classify(result));
+        let attempt = |service: &Service| service.attempt(|| inner.observe_blocking(|| call(service)), classify);
         let alternative = |service| ready(attempt(&Service { service, thread: Arc::clone(&self.service.thread) }));
         let answer = self.fallbacks.answer(key, attempt(&self.service), &inner, alternative);
         answer.now_or_never().expect("invariant: it awaits only the futures that it is given")

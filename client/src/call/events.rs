@@ -45,6 +45,8 @@ impl Client {
     /// Builds the page's rejection of a call, and tells the listener.
     #[inline(always)]
     pub(crate) fn reject_by_page(&self, entry: &ServiceEntry, word: Word, until: u64) -> Rejected {
+        #[cfg(feature = "fallback")]
+        super::inner_outcome::record_rejection();
         // A copy for the listener lets the result stay in registers.
         if self.listener().is_set() {
             self.notify_rejected(entry, &Rejected::by_page(word, until));
@@ -54,6 +56,8 @@ impl Client {
 
     #[cold]
     pub(crate) fn notify_rejected(&self, entry: &ServiceEntry, rejected: &Rejected) {
+        #[cfg(feature = "fallback")]
+        super::inner_outcome::record_rejection();
         if let Some(listener) = self.listener().current() {
             self.observe(entry, || None);
             listener.deliver(BreakerEvent::Rejected { service: entry.path(), rejected });

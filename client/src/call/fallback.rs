@@ -8,6 +8,7 @@
 //! be added in code.
 //!
 //! The library decides whether a call has failed, so the policy's `exceptions` and `ignore` do not affect fallbacks.
+//! A cache answers only the failures of the service: see [`WithFallback::call`].
 //!
 //! ```no_run
 //! use std::time::Duration;
@@ -185,9 +186,12 @@ impl<T: Clone> WithFallback<T> {
     /// Calls the service, and tries the fallbacks if the call is rejected, times out or fails according to `classify`.
     /// `make` builds the call for the service it is given.
     ///
-    /// `question` is the cache key, and must include everything that the answer depends on. An ignored answer, such as
-    /// "forbidden" or "not found", evicts its entry. All calls of this value and its clones share the keys, so begin
-    /// each key with the name of its operation.
+    /// `question` is the cache key, and must include everything that the answer depends on. All calls of this value and
+    /// its clones share the keys, so begin each key with the name of its operation.
+    ///
+    /// An ignored answer, such as "forbidden" or "not found", evicts its entry. So does an error that
+    /// [`CallReport::of_result`] does not recognize, unless the last guard inside the call has seen its service fail.
+    /// To have the cache answer an error of your own, report its status, or return [`CallReport::failure`] for it.
     ///
     /// # Errors
     /// The primary service's [`CallError`], if no fallback has an answer. An `Ok` response classified as a failure is
@@ -201,7 +205,8 @@ impl<T: Clone> WithFallback<T> {
         self.refresh().await;
         let (make, classify) = (&make, &classify);
         let inner = InnerOutcome::begin();
-        let primary = self.service.attempt(|| inner.observe(make(&self.service)), classify).await;
+        let observed = |result: &Result<T, E>| inner.observe_blocking(|| classify(result));
+        let primary = self.service.attempt(|| inner.observe(make(&self.service)), observed).await;
         let alternative = |service: Service| async move { service.attempt(|| make(&service), classify).await };
         self.answer(question, primary, &inner, alternative).await
     }
@@ -231,7 +236,7 @@ impl<T: Clone> WithFallback<T> {
         inner: &InnerOutcome,
         alternative: impl Fn(Service) -> F,
     ) -> Result<Answer<T>, CallError<E>> {
-        self.update_caches(key, &primary, inner);
+        let is_negative = self.update_caches(key, &primary, inner);
         if !primary.has_failed() {
             return primary.result.map(Answer::Fresh);
         }
@@ -239,6 +244,8 @@ impl<T: Clone> WithFallback<T> {
         for source in &self.instead {
             let Some(strategy) = source.strategy() else { continue };
             let answer = match &*strategy {
+                // A concurrent call may have stored a new response since the eviction.
+                Strategy::Cached(_) if is_negative => None,
                 Strategy::Cached(cache) => cache.find(key).map(|(answer, age)| Answer::Cached(answer, age)),
                 Strategy::Default(value) => Some(Answer::Default(value.clone())),
                 Strategy::Degraded(make) => make().await.map(Answer::Degraded),
@@ -259,11 +266,12 @@ impl<T: Clone> WithFallback<T> {
         primary.result.map(Answer::Fresh)
     }
 
-    fn update_caches<E>(&self, key: &str, attempt: &Attempt<T, E>, inner: &InnerOutcome) {
+    /// Returns whether the call may have been denied.
+    fn update_caches<E>(&self, key: &str, attempt: &Attempt<T, E>, inner: &InnerOutcome) -> bool {
         let has_succeeded = attempt.report.as_ref().is_some_and(|report| report.outcome == Outcome::Success);
         // An error that `classify` counts as a success is an answer too.
         let is_negative = has_succeeded && attempt.result.is_err()
-            || attempt.report.as_ref().is_some_and(CallReport::is_negative)
+            || attempt.report.as_ref().is_some_and(|report| report.is_negative() || !inner.is_attributed(report))
             || inner.has_negative_answer();
         for strategy in self.instead.iter().filter_map(Source::strategy) {
             let Strategy::Cached(cache) = &*strategy else { continue };
@@ -273,6 +281,7 @@ impl<T: Clone> WithFallback<T> {
                 _ => {}
             }
         }
+        is_negative
     }
 
     fn then(mut self, instead: Strategy<T>) -> Self {

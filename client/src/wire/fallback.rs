@@ -39,6 +39,11 @@ pub enum FallbackRule {
     },
 }
 
+/// Ends the service's name in a request for the errors that its policy lists, instead of its fallback. They arrive as
+/// the names of [`FallbackRule::AlternativeServices`], because the enums are frozen. An older agent refuses the name.
+#[doc(hidden)]
+pub const LISTED_SUFFIX: &str = "\u{1f}listed=1";
+
 impl FallbackRule {
     /// The maximum number of cached responses, if a rule has no `max_entries`.
     pub const DEFAULT_ENTRIES: u64 = 1_000;

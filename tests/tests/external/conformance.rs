@@ -62,6 +62,8 @@ macro_rules! suite {
                 events::an_older_release_of_the_agent_gives_states_and_events,
                 fallbacks::the_last_good_response_is_served_within_its_limits,
                 fallbacks::a_negative_answer_evicts_its_entry,
+                fallbacks::the_cache_answers_only_failures_of_the_service,
+                fallbacks::the_cache_answers_errors_that_the_policy_lists,
                 fallbacks::the_default_value_follows_reloads,
                 http::statuses_count_as_the_table_says,
                 http::a_call_ends_with_its_body_and_a_stream_with_its_headers,

@@ -15,6 +15,7 @@ mod configuration;
 mod crowd;
 mod default_pool;
 mod demo;
+mod denials;
 mod earned_retries;
 mod errors;
 mod http;

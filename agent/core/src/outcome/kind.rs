@@ -105,6 +105,11 @@ impl Kind {
         self.cause
     }
 
+    /// The name without its package, punctuation, case and suffix, as libraries compare it with an error's types.
+    pub fn stem(&self) -> String {
+        without_ending(&normalized(&self.word)).to_owned()
+    }
+
     /// Whether this kind, listed in a policy, matches a call's cause.
     pub fn covers(&self, met: Cause) -> bool {
         use Meaning::{BrokeOff, ConnectTimeout, Connection, Http, Refused, Sql, Timeout, TimeoutOf};
@@ -198,8 +203,7 @@ impl Cause {
 
     fn read(word: &str) -> Self {
         let whole = normalized(word);
-        let short = ENDINGS.iter().find_map(|ending| whole.strip_suffix(ending)).filter(|short| !short.is_empty());
-        let plain = short.unwrap_or(&whole);
+        let plain = without_ending(&whole);
         // Released libraries had two names for this kind.
         let plain = if plain == "dbmisuse" { "misuse" } else { plain };
         let hash = || Fnv::of(if plain.is_empty() { word } else { plain }.as_bytes()).value();
@@ -216,6 +220,10 @@ impl Cause {
 fn normalized(word: &str) -> String {
     let is_meant = |letter: &char| letter.is_ascii_alphanumeric() || !letter.is_ascii();
     without_package(word).chars().filter(is_meant).map(|letter| letter.to_ascii_lowercase()).collect()
+}
+
+fn without_ending(name: &str) -> &str {
+    ENDINGS.iter().find_map(|ending| name.strip_suffix(ending)).filter(|short| !short.is_empty()).unwrap_or(name)
 }
 
 fn name_hash(word: &str) -> u64 {

@@ -97,6 +97,18 @@ fn watch_brings_the_fallback_and_the_state_without_a_call() {
 }
 
 #[test]
+fn a_reload_pushes_the_errors_that_a_cache_may_answer() {
+    let mut fixture = Fixture::with(CACHED);
+    let client = fixture.connect(Some(USER));
+    fixture.lines(&client, &["watch payments", "watch search"], false);
+    let lists = "circuit_breaker: {exceptions: [com.example.ShopException, 'a,b', Error], ignore: [no_access_error]}";
+    configure(&mut fixture, &format!("{CACHED}\n{lists}"));
+    let lines = fixture.lines(&client, &[], false);
+    let pushed: Vec<_> = lines.iter().filter(|line| line[0] == "fallback").map(|line| [&line[1], &line[7]]).collect();
+    assert_eq!(pushed, [[S, "shop,ab,error,!noaccess"]]);
+}
+
+#[test]
 fn a_reload_pushes_the_changed_fallbacks_in_batches() {
     let mut fixture = Fixture::with(CACHED);
     let client = fixture.connect(Some(USER));

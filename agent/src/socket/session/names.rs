@@ -7,7 +7,7 @@ use breaker_client::views::{HistoryQuery, ViewRequest};
 use breaker_client::wire::instances::SecondAttempt;
 use breaker_client::wire::instances::Weights;
 use breaker_client::wire::workers::Limits;
-use breaker_client::wire::{Delayed, Rejection, Request, Response, Verdict};
+use breaker_client::wire::{Delayed, LISTED_SUFFIX, Rejection, Request, Response, Verdict};
 
 use crate::config::Naming;
 use crate::mail::{LineReply, LineRequest};
@@ -15,6 +15,11 @@ use crate::mail::{LineReply, LineRequest};
 pub(super) fn resolve_request(naming: &Naming, request: &mut Request) {
     let resolve = |name: &mut String| naming.resolve(name);
     match request {
+        Request::Fallback { service } if service.ends_with(LISTED_SUFFIX) => {
+            service.truncate(service.len() - LISTED_SUFFIX.len());
+            resolve(service);
+            service.push_str(LISTED_SUFFIX);
+        }
         Request::Acquire { service, .. }
         | Request::Query { service }
         | Request::Operate { service, .. }

@@ -22,13 +22,22 @@ func options() breakerd.Options {
 	return breakerd.Options{}
 }
 
-func (a *application) fallback(name, key, action, value, own string) string {
+func (a *application) fallback(name, key, steps, value, own string) string {
 	fallback := breakerd.Fallback[string]{Key: key}
 	if own == "own" {
 		fallback.Func = func(error) (string, error) { return "own", nil }
 	}
 	answer, err := breakerd.DoWithPolicy(context.Background(), a.service(name), fallback,
-		func(context.Context) (string, error) { return value, act(action) })
+		func(ctx context.Context) (string, error) {
+			for step := range strings.SplitSeq(steps, ",") {
+				if inner, action, ok := strings.Cut(step, ":"); ok {
+					_, _ = breakerd.Do(ctx, a.service(inner), func(context.Context) (any, error) { return nil, act(action) })
+				} else if err := act(step); err != nil {
+					return value, err
+				}
+			}
+			return value, nil
+		})
 	switch answer.Source {
 	case breakerd.SourceFunc:
 		return answer.Value

@@ -151,6 +151,14 @@ type unpaidError struct{}
 func (unpaidError) Error() string   { return "payment required" }
 func (unpaidError) StatusCode() int { return 402 }
 
+type deniedError struct{}
+
+func (deniedError) Error() string { return "no access" }
+
+type appError struct{ error }
+
+func (e appError) Unwrap() error { return e.error }
+
 func act(action string) error {
 	switch action {
 	case "fail":
@@ -161,6 +169,12 @@ func act(action string) error {
 		return breakerd.WithOutcome(errors.New("not found"), breakerd.Outcome{Result: breakerd.Ignored})
 	case "unpaid":
 		return unpaidError{}
+	case "busy":
+		return breakerd.WithOutcome(errors.New("busy"), breakerd.OutcomeOfStatus(503, nil))
+	case "denied":
+		return appError{deniedError{}}
+	case "forbidden":
+		return &os.PathError{Op: "open", Path: "document", Err: os.ErrPermission}
 	case "cancelled":
 		return context.Canceled
 	case "slow":

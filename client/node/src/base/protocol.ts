@@ -107,8 +107,15 @@ export function parseDecision(fields: Fields): Decision {
   };
 }
 
-export function parseRule([, , strategy = "off", age, entries = "", bytes = "", json = ""]: Fields): Rule {
-  return { strategy, maxAgeMs: parseMs(age), maxEntries: Number(entries), maxBytes: Number(bytes), json };
+export function parseRule([, , strategy = "off", age, entries = "", bytes = "", json = "", names = ""]: Fields): Rule {
+  return {
+    strategy,
+    maxAgeMs: parseMs(age),
+    maxEntries: Number(entries),
+    maxBytes: Number(bytes),
+    json,
+    listed: names.split(","),
+  };
 }
 
 /** Returns why a greeting is no welcome. */

@@ -23,9 +23,11 @@ export interface Rule {
   readonly maxEntries: number;
   readonly maxBytes: number;
   readonly json: string;
+  /** The names in the policy's `exceptions`, and after a `!` those in its `ignore`. */
+  readonly listed: readonly string[];
 }
 
-export const NO_RULE: Rule = { strategy: "off", maxAgeMs: 0, maxEntries: 0, maxBytes: 0, json: "" };
+export const NO_RULE: Rule = { strategy: "off", maxAgeMs: 0, maxEntries: 0, maxBytes: 0, json: "", listed: [] };
 
 const INVALIDATED_BYTES_MAX = 65_536;
 const INVALIDATIONS_MAX = 1024;
@@ -49,6 +51,10 @@ export class PolicyFallback {
   /** Whether the rule can answer calls by itself. */
   get canAnswer(): boolean {
     return this.rule.strategy === "cached_response" || this.rule.strategy === "default_value";
+  }
+
+  get listed(): readonly string[] {
+    return this.rule.listed;
   }
 
   update(rule: Rule): void {

@@ -1,13 +1,16 @@
 // Tells a fallback what the guards inside its call have seen, which the call's result may not show.
 
 import { SERVICES_MAX } from "../base/protocol";
-import { isFailure, isNegative, type Outcome, SUCCESS } from "../outcome/outcome";
+import { isOutage } from "../outcome/attribution";
+import { isFailure, isNegative, type Outcome, REFUSED, SUCCESS } from "../outcome/outcome";
 import { isBelow } from "./permit";
 
 /** A call that does not succeed is remembered until the next call to its service begins, as a retry does. */
 export class InnerCalls {
   /** Of any service. A later call does not reset it. */
   hasNegativeAnswer = false;
+  /** The service whose last call was rejected, or has failed in a way that is attributed to it. */
+  outage: string | undefined;
   private readonly outcomes = new Map<string, Outcome>();
 
   constructor(private readonly service: string) {}
@@ -25,6 +28,10 @@ export class InnerCalls {
   note(service: string, outcome: Outcome | undefined): void {
     if (outcome && isNegative(outcome)) this.hasNegativeAnswer = true;
     if (isBelow(service, this.service) || isBelow(this.service, service)) service = this.service;
+    if (service === this.service || this.outage !== this.service) {
+      if (!outcome) this.outage = undefined;
+      else if (outcome === REFUSED || isOutage(outcome)) this.outage = service;
+    }
     if (!outcome) this.outcomes.delete(service);
     else if (this.outcomes.has(service) ? outcome.result !== "cancelled" : this.outcomes.size < SERVICES_MAX)
       this.outcomes.set(service, outcome);

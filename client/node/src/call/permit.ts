@@ -12,7 +12,16 @@ import type { Choice } from "../choose/choice";
 import type { Events, State } from "../events";
 import type { Hops } from "../http/hops";
 import type { History } from "../link/history";
-import { ABANDONED, CALLERS_ACT, CANCELLED, isFailure, type Outcome, SUCCESS, TIMEOUT } from "../outcome/outcome";
+import {
+  ABANDONED,
+  CALLERS_ACT,
+  CANCELLED,
+  isFailure,
+  type Outcome,
+  REFUSED,
+  SUCCESS,
+  TIMEOUT,
+} from "../outcome/outcome";
 import { RejectedError } from "../outcome/rejected";
 import { type Progress, Scope } from "../pool/scope";
 import { NO_SLOTS, type Slot } from "../pool/slot";
@@ -158,6 +167,7 @@ export class Permit implements Caller {
   // These follow the requests of a fetch. They end with the call, because fetch keeps its async context for much longer.
   hops: Hops | undefined;
   balanced: BalancedCall | undefined;
+  private hasBegun = false;
   /** Ends the call. Once that runs, it includes the policy's timeout. */
   signal: AbortSignal | undefined;
   private waitedSignals: Grant["waitedSignals"];
@@ -518,7 +528,8 @@ export class Permit implements Caller {
     let grant = held;
     this.onLeave?.();
     this.endWatch(outcome);
-    if (call.outcome.result !== "success") this.tellFallbacks(call.outcome);
+    if (call.outcome.result !== "success")
+      this.tellFallbacks(outcome === CANCELLED && !this.hasBegun ? REFUSED : call.outcome);
     const own = call.outcome;
     // A rejection has cut the inner call short.
     if (outcome.result === "cancelled" && this.pending?.outcome.result === "abandoned") this.pending = undefined;
@@ -643,6 +654,7 @@ export class Permit implements Caller {
   private begin(grant: Grant, began: number): void {
     this.hold(grant, undefined, 0);
     grant.renew();
+    this.hasBegun = true;
     this.tellFallbacks();
     this.contender?.noteBegin(this);
     if (this.contender?.isSecond && this.contender.isRelated(this)) grant.earnsRetry = false;

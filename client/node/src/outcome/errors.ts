@@ -32,7 +32,7 @@ const GOAWAYS =
 const TIMEOUT_WORDS = /\b(timeout|timed out|deadline)\b/i;
 /** Where errors keep their cause: the standard, Sequelize, TypeORM, Objection and node-redis. */
 const CAUSE_KEYS = ["cause", "original", "driverError", "nativeError", "originalError"];
-const CAUSES_MAX = 10;
+export const CAUSES_MAX = 10;
 const SEARCHED_MAX = 100;
 
 const callersErrors = new WeakSet<object>();
@@ -40,6 +40,11 @@ const callersErrors = new WeakSet<object>();
 /** Marks an error as the caller's own, so that the guards further out do not count it either. */
 export function attributeToCaller(error: unknown): void {
   if (isObject(error)) callersErrors.add(error);
+}
+
+/** Whether `attributeToCaller` has marked it. */
+export function isCallers(error: object): boolean {
+  return callersErrors.has(error);
 }
 
 /**
@@ -144,19 +149,19 @@ export function outcomeOfTransfer(error: unknown, kind: string): Outcome {
   return outcome.result === "failure" ? { ...outcome, kind } : outcome;
 }
 
-function causeOf(error: object): unknown {
+export function causeOf(error: object): unknown {
   // axios leaves the reason in the request's signal.
   if (text(error, "code") === "ERR_CANCELED") return ["config", "signal", "reason"].reduce<unknown>(property, error);
   return CAUSE_KEYS.map((key) => property(error, key)).find(isObject);
 }
 
 /** Recognizes what an application's own timer throws, such as `new Error("timed out")`. */
-function describesTimeout(error: unknown): boolean {
+export function describesTimeout(error: unknown): boolean {
   if (typeof error === "string") return TIMEOUT_WORDS.test(error);
   return text(error, "name") === "Error" && TIMEOUT_WORDS.test(text(error, "message"));
 }
 
-function outcomeOfCause(cause: object, depth: number): Outcome | undefined {
+export function outcomeOfCause(cause: object, depth: number): Outcome | undefined {
   const [name, code, members] = [text(cause, "name"), text(cause, "code"), property(cause, "errors")];
   if (name === "AggregateError" && Array.isArray(members) && members.length > 0) {
     const rank = (of: Outcome): number => SEVERITY.indexOf(of.result) - (of.ownFault ? 0.5 : 0);
@@ -168,8 +173,9 @@ function outcomeOfCause(cause: object, depth: number): Outcome | undefined {
   const number = property(cause, "code");
   if (typeof number === "number" && "metadata" in cause) {
     // An interceptor never sees the error, so it marks the metadata.
-    const isCallers = isObject(cause.metadata) && callersErrors.has(cause.metadata);
-    return isCallers ? CALLERS_ACT : outcomeOfGrpc(number, text(cause, "details"));
+    return isObject(cause.metadata) && isCallers(cause.metadata)
+      ? CALLERS_ACT
+      : outcomeOfGrpc(number, text(cause, "details"));
   }
   const response = property(cause, "response") ?? cause;
   const status = statusOf(response) ?? statusOf(cause) ?? property(property(cause, "$metadata"), "httpStatusCode");

@@ -22,6 +22,8 @@ const RESPONSE_KEYS = new Set(["status", "statusCode", "statusText", "ok", "head
 
 export const SUCCESS: Outcome = { result: "success" };
 export const CANCELLED: Outcome = { result: "cancelled" };
+/** The call was never allowed. Only the fallbacks around it get this outcome. */
+export const REFUSED: Outcome = { result: "cancelled" };
 export const ABANDONED: Outcome = { result: "abandoned" };
 export const TIMEOUT: Outcome = { result: "timeout" };
 export const POOL_TIMEOUT: Outcome = { result: "timeout", kind: "pool_timeout" };

@@ -159,6 +159,7 @@ SERVES_SINCE, SERVES = 20, b"\xfd\7"  # A service that this process handles.
 REPEATS_SINCE, SECOND_ATTEMPT = 21, b"\xfd\x08"  # The second attempt of a repeatable call.
 LOOKUPS_SINCE, LOOKUP, TESTING = 22, b"\xfd\x09", b"\xfd\x0a"  # A DNS answer, and the beginning of a test.
 LAG_SINCE, LAG = 22, b"\xfd\x0b"  # How late this process has just run.
+LISTED_SUFFIX = "\x1flisted=1"  # After a name in `FALLBACK`, it asks for the errors that the policy lists.
 CALLS_NOTE, ENDED_NOTE = b"\xfe\0", b"\xfe\1"  # The marker and the variant of a note on a request.
 OFF, SHADOW, ENFORCE = range(3)  # Modes of a pool's reserve.
 MAGIC, HELLO_LEN = b"BRKD", 8

@@ -26,6 +26,8 @@ class InnerCalls:
         self._has_ended = False
         self.began = monotonic()
         self.has_negative_answer = False  # Whether any service has given an answer such as 404. No later call resets it.
+        # The service whose last call was rejected, or has failed in a way that is attributed to it.
+        self.outage: str | None = None
 
     @property
     def has_failed(self) -> bool:
@@ -61,10 +63,14 @@ class InnerCalls:
             observers.reset(self._token)
         del self._token
 
-    def _note(self, path: str, outcome: int | None, kind: str | None) -> None:
+    def _note(self, path: str, outcome: int | None, kind: str | None, is_outage: bool) -> None:
         if is_negative(outcome, kind):
             self.has_negative_answer = True
         path = self._path if is_related(path, self._path) else path
+        if is_outage and self.outage != self._path:
+            self.outage = path
+        elif outcome is None and (path == self._path or self.outage != self._path):
+            self.outage = None
         if outcome is None:
             self._outcomes.pop(path, None)
         elif outcome != CANCELLED if path in self._outcomes else len(self._outcomes) < SERVICES_MAX:
@@ -82,7 +88,7 @@ class WithheldCalls(InnerCalls):
         """
         super().__init__(path, lambda: None)
         self._enclosing = tuple(calls for calls in observers.get() if not calls._has_ended)
-        self._notes: dict[tuple[tuple[InnerCalls, ...], str, int | None, str | None], None] | None = {}  # In order.
+        self._notes: dict[tuple[tuple[InnerCalls, ...], str, int | None, str | None, bool], None] | None = {}  # In order.
         self.kind: str | None = None
         self.was_throttled = False
         permit._unless_success = functools.partial(self._withhold, outer, path)
@@ -99,15 +105,17 @@ class WithheldCalls(InnerCalls):
         for note in tuple(notes or ()):
             _tell(*note)
 
-    def _note(self, path: str, outcome: int | None, kind: str | None) -> None:
-        self._withhold(self._enclosing, path, outcome, kind)
+    def _note(self, path: str, outcome: int | None, kind: str | None, is_outage: bool) -> None:
+        self._withhold(self._enclosing, path, outcome, kind, is_outage)
 
-    def _withhold(self, enclosing: tuple[InnerCalls, ...], path: str, outcome: int | None, kind: str | None) -> None:
-        super()._note(path, outcome, kind)
+    def _withhold(
+        self, enclosing: tuple[InnerCalls, ...], path: str, outcome: int | None, kind: str | None, is_outage: bool
+    ) -> None:
+        super()._note(path, outcome, kind, is_outage)
         if outcome in FAILURES and is_related(path, self._path):
             self.kind = kind
             self.was_throttled |= outcome == THROTTLED
-        note, notes = (enclosing, path, outcome, kind), self._notes
+        note, notes = (enclosing, path, outcome, kind, is_outage), self._notes
         if notes is None:
             _tell(*note)
         elif enclosing and len(notes) < SERVICES_MAX:
@@ -117,14 +125,14 @@ class WithheldCalls(InnerCalls):
 def observe(path: str, permit: Permit | None) -> None:
     """Tells the enclosing fallbacks that a call begins, or that it was rejected if `permit` is None."""
     if enclosing := observers.get():
-        _tell(enclosing, path, None if permit else CANCELLED)
+        _tell(enclosing, path, None if permit else CANCELLED, None, permit is None)
         if permit:
             permit._unless_success = functools.partial(_tell, enclosing, path)
 
 
-def _tell(enclosing: tuple[InnerCalls, ...], path: str, outcome: int | None, kind: str | None = None) -> None:
+def _tell(enclosing: tuple[InnerCalls, ...], path: str, outcome: int | None, kind: str | None, is_outage: bool) -> None:
     for calls in enclosing:
-        calls._note(path, outcome, kind)
+        calls._note(path, outcome, kind, is_outage)
 
 
 observers: ContextVar[tuple[InnerCalls, ...]] = ContextVar("breakerd_observers", default=())

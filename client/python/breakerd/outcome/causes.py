@@ -24,6 +24,11 @@ def causes(error: BaseException) -> Iterator[BaseException]:
     return _chain(error, lambda _, context: not guesses.was_there_before(context))
 
 
+def explicit_causes(error: BaseException) -> Iterator[BaseException]:
+    """Like `wrapped`, but without an exception that was only being handled, because the handler may have called again."""
+    return _chain(error, _holds)
+
+
 def rejection_in(error: BaseException) -> Rejected | None:
     """Returns the rejection that the exception is or stands for, if any."""
     return next((cause for cause in leaves(error) if isinstance(cause, Rejected)), None)
@@ -96,8 +101,12 @@ def _last_attempt(error: BaseException) -> BaseException | None:
     return next((each for each in (*found, *named) if isinstance(each, BaseException)), None)
 
 
+def _holds(error: BaseException, context: BaseException) -> bool:
+    return any(each is context for each in (*error.args, *vars(error).values()))
+
+
 def _stands_for(error: BaseException, context: BaseException) -> bool:
-    if any(each is context for each in (*error.args, *vars(error).values())):
+    if _holds(error, context):
         return True
     return not guesses.was_there_before(context) if is_control_flow(error) else guesses.is_raised_by_handler(error, context)
 

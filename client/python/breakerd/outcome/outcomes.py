@@ -249,6 +249,17 @@ def _is_goaway(error: BaseException) -> bool:
     return guesses.has_lost_goaway(error)
 
 
+def of_remote(error: BaseException) -> Outcome | None:
+    """Classifies one exception, without its causes, if it has a code or a status, or is a timeout or a network error."""
+    if code := code_of(error):
+        return _of_code(error, error, code)
+    if status := _of_carried_status(error):
+        return status
+    if _is_timeout(error):
+        return TIMED_OUT
+    return (FAILURE, "connect", SERVICE) if _is_network_error(error) or _is_errno(error, OWN_FAULTS) else None
+
+
 def _is_remote(error: BaseException) -> bool:
     return bool(_is_network_error(error) or _is_timeout(error) or _of_carried_status(error)) or code_of(error) is not None
 

@@ -117,7 +117,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
                 if own == "own" {
                     service = service.or_degraded(async || Some(String::new()));
                 }
-                answer = fall_back(&service, key, action, value).await;
+                answer = fall_back(&client, &service, key, action, value).await;
             }
             ["retry", url, attempts] => answer = status(retry(&client, &http, url, attempts.parse()?).await),
             ["state", name] => answer = client.service(name).state().await.map_or("unknown".to_owned(), word),
@@ -220,6 +220,9 @@ async fn act(action: &str) -> Result<(), Wrapped> {
         "ignored" => return failure(io::ErrorKind::NotFound),
         "unpaid" => return failure(io::ErrorKind::QuotaExceeded),
         "cancelled" => return failure(io::ErrorKind::Interrupted),
+        "denied" => return Err(wrap(io::Error::other("no access"))),
+        "forbidden" => return failure(io::ErrorKind::PermissionDenied),
+        "busy" => return failure(io::ErrorKind::ResourceBusy),
         "slow" => tokio::time::sleep(Duration::from_millis(200)).await,
         _ => {}
     }
@@ -234,14 +237,24 @@ fn classify<T>(result: &Result<T, Wrapped>) -> CallReport {
     let Err(error) = result else { return CallReport::success() };
     match cause_in(error).map(io::Error::kind) {
         Some(io::ErrorKind::QuotaExceeded) => http_answer(StatusCode::PAYMENT_REQUIRED, &HeaderMap::new()),
+        Some(io::ErrorKind::ResourceBusy) => http_answer(StatusCode::SERVICE_UNAVAILABLE, &HeaderMap::new()),
         Some(io::ErrorKind::NotFound) => CallReport::of(Outcome::Ignored),
         Some(io::ErrorKind::Interrupted) => CallReport::of(Outcome::Cancelled),
         _ => CallReport::of_error(error, "connect"),
     }
 }
 
-async fn fall_back(service: &WithFallback<String>, key: &str, action: &str, value: &str) -> String {
-    match service.call(key, |_| async { act(action).await.map(|()| value.to_owned()) }, classify).await {
+async fn fall_back(client: &Client, service: &WithFallback<String>, key: &str, steps: &str, value: &str) -> String {
+    let work = async || {
+        for step in steps.split(',') {
+            match step.split_once(':') {
+                Some((name, action)) => drop(client.service(name).call(act(action), classify).await),
+                None => act(step).await?,
+            }
+        }
+        Ok(value.to_owned())
+    };
+    match service.call(key, |_| work(), classify).await {
         Ok(Answer::Fresh(value)) => format!("fresh {value}"),
         Ok(Answer::Cached(value, age)) => format!("cached {value} {}", age.as_millis()),
         Ok(Answer::Default(value)) => format!("default {value}"),

@@ -15,7 +15,7 @@
 //! | `detached URL` | inside a guard of the host, sends a request without that guard's context | as for `get` |
 //! | `hold URL ACCEPT` | starts a guard of the host, which sends a request and keeps the response unread for good | `ok` |
 //! | `impatient URL MILLISECONDS` | starts a request, and gives it up after that time | `ok` |
-//! | `fallback NAME KEY ACTION VALUE OWN` | a call that returns `VALUE`, with the policy's fallback, and with a function if `OWN` is `own` | `fresh VALUE`, `cached VALUE AGE_MS`, `default VALUE`, `own`, or as for `call` |
+//! | `fallback NAME KEY STEPS VALUE OWN` | a call that takes the comma-separated steps and returns `VALUE`. A step is an action, or `NAME:ACTION` for an inner guard whose error is dropped. It runs with the policy's fallback, and with a function if `OWN` is `own` | `fresh VALUE`, `cached VALUE AGE_MS`, `default VALUE`, `own`, or as for `call` |
 //! | `retry URL ATTEMPTS` | `get` with retries, a backoff of at most 10 ms, and a longest wait of 3 s | as for `get` |
 //! | `choose NAME INSTANCES BAD ORDER TIMES` | chooses among comma-separated instances, of which `BAD` fail; `ORDER` is `ordered` or `any` | for each call, its instance or `rejected` |
 //! | `state NAME` | reads the state | its name in the protocol, or `unknown` |
@@ -30,7 +30,8 @@
 //! | `inspect NAME` | reads the double | the comma-separated outcomes, and the number of rejections |
 //!
 //! The innermost call succeeds, unless the action is `fail` (a refused connection), `timeout`, `ignored`, `cancelled`,
-//! `unpaid` (a 402), or `slow` (200 ms). With `spoil`, the outermost guard fails after that success. With `twice`, each guard
+//! `unpaid` (a 402), `busy` (a 503), `denied` (a `DeniedError`, derived from an `AppError`), `forbidden` (the system's error
+//! for a denial), or `slow` (200 ms). With `spoil`, the outermost guard fails after that success. With `twice`, each guard
 //! runs the next one twice. At the end of its input, the application exits as its language's programs usually do.
 //!
 //! `CONFORMANCE_LOCAL_WAIT_MS` turns the local breaker on, with that wait.

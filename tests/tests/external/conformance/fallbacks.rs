@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use breaker_tests::harness::{Agent, wait_for};
 
-use super::application::{Application, Language, rejection};
+use super::application::{Application, Language, NO_TRIPS, rejection};
 
 /// A configuration with these fallbacks, in which failures trip nothing.
 fn config(fallbacks: &[(&str, &str)]) -> String {
@@ -107,6 +107,73 @@ pub(crate) fn a_negative_answer_evicts_its_entry(language: Language) {
     assert_eq!(application.ask("fallback pay ignored ignored - own"), "failed");
     application.store("pay", "ignored", "2");
     assert_eq!(application.recall("pay", "ignored"), "2");
+}
+
+pub(crate) fn the_cache_answers_only_failures_of_the_service(language: Language) {
+    let cached = "strategy: cached_response, max_age: 10m";
+    let agent = Agent::alone(&config(&[("pay", cached), ("plain", "strategy: default_value, value: x")]));
+    agent.ctl(&["force-open", "closed-down"]).well();
+    let mut application = Application::connected(language, &agent);
+    let answered = ["busy", "pay:busy,denied", "host:busy,denied", "host:fail,denied", "closed-down:ok,denied"];
+    let denied = [
+        "denied",
+        "forbidden",
+        "pay:denied,denied",
+        "host:denied,denied",
+        "pay:busy,forbidden",
+        "pay:busy,pay:unpaid,denied",
+        "pay:busy,pay:ok,denied",
+        "pay:busy,pay:denied,denied",
+        "host:busy,pay:ok,denied",
+    ];
+    for steps in answered {
+        application.store("pay", steps, "1");
+        let answer = application.ask(&format!("fallback pay {steps} {steps} - own"));
+        assert!(answer.starts_with("cached 1 "), "{steps}: {answer}");
+    }
+    for steps in denied {
+        application.store("pay", steps, "1");
+        assert_eq!(application.ask(&format!("fallback pay {steps} {steps} - own")), "own", "{steps}");
+    }
+    application.until_counted(&agent, "cached", 14, 5);
+    application.until_counted(&agent, "degraded", 9, 9);
+    assert_eq!(application.ask("fallback pay a denied - -"), "failed");
+
+    application.store("plain", "a", "1");
+    assert_eq!(application.ask("fallback plain a denied - own"), "default x");
+    assert_eq!(application.counted(&agent, "plain"), (2, 1), "it is still a failure");
+
+    agent.ctl(&["force-open", "pay"]).well();
+    application.until_rejected("pay");
+    assert_eq!(answered.map(|key| application.recall("pay", key)), ["1"; 5]);
+    for key in denied {
+        rejection(&application.ask(&format!("fallback pay {key} ok 2 -")));
+    }
+}
+
+pub(crate) fn the_cache_answers_errors_that_the_policy_lists(language: Language) {
+    let config = |lists: &str| {
+        format!("circuit_breaker: {{{NO_TRIPS}, fallback: {{strategy: cached_response, max_age: 10m}}, {lists}}}")
+    };
+    let agent = Agent::alone(&config("exceptions: [connect, timeout]"));
+    let mut application = Application::connected(language, &agent);
+    let mut is_answered = |action: &str| {
+        application.store("pay", "a", "1");
+        application.ask(&format!("fallback pay a {action} - -")).starts_with("cached 1 ")
+    };
+    assert!(!is_answered("denied"));
+    // Rust's errors have no names that a policy could list.
+    let has_names = !matches!(language, Language::Rust);
+    for (lists, expected) in [
+        ("exceptions: [com.example.DeniedException]", has_names),
+        ("exceptions: [AppError], ignore: [DeniedError]", false),
+        ("exceptions: [AppError, OSError, IOException]", has_names),
+    ] {
+        agent.plan().folder().write("config.yaml", config(lists));
+        agent.ctl(&["reload"]).well();
+        wait_for(lists, || (is_answered("denied") == expected).then_some(()));
+        assert!(!is_answered("forbidden"), "{lists}");
+    }
 }
 
 pub(crate) fn the_default_value_follows_reloads(language: Language) {

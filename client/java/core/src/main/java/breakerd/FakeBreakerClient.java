@@ -72,12 +72,12 @@ public final class FakeBreakerClient extends BreakerClient {
   /** Gives a service the fallback strategy {@code cached_response}. */
   public void cacheResponses(String service, Duration maxAge) {
     long nanos = TimeUnit.NANOSECONDS.convert(maxAge);
-    fake.breaker(service).fallback.follow(new FallbackStore.Rule("cached_response", nanos, 0, 0, ""));
+    fake.breaker(service).fallback.follow(new FallbackStore.Rule("cached_response", nanos, 0, 0, "", List.of()));
   }
 
   /** Gives a service the fallback strategy {@code default_value}. */
   public void defaultValue(String service, String json) {
-    fake.breaker(service).fallback.follow(new FallbackStore.Rule("default_value", 0, 0, 0, json));
+    fake.breaker(service).fallback.follow(new FallbackStore.Rule("default_value", 0, 0, 0, json, List.of()));
   }
 
   /**

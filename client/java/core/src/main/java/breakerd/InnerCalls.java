@@ -1,6 +1,7 @@
 package breakerd;
 
 import breakerd.Outcome.Result;
+import breakerd.internal.outcome.Attribution;
 import java.util.HashSet;
 import java.util.Set;
 
@@ -23,6 +24,9 @@ final class InnerCalls {
   /** The outcome of the service, its ancestors and its descendants. */
   private Outcome related = Outcome.SUCCESS;
 
+  /** The service whose last call was rejected, or has failed in a way that is attributed to it, or null. */
+  private String outage;
+
   private boolean hasNegativeAnswer;
   private InnerCalls parent;
 
@@ -41,7 +45,12 @@ final class InnerCalls {
   synchronized void note(String name, Outcome outcome) {
     hasNegativeAnswer |= outcome.isNegative();
     boolean begins = outcome.result() == Result.SUCCESS;
-    if (Permit.isBelow(name, service) || Permit.isBelow(service, name)) {
+    if (begins && (isRelated(name) || !isRelated(outage))) {
+      outage = null;
+    } else if (Attribution.isOutage(outcome)) {
+      noteOutage(name);
+    }
+    if (isRelated(name)) {
       related = begins || !related.isFailure() ? outcome : related;
     } else if (others.size() < OTHERS_MAX) {
       if (begins) {
@@ -55,6 +64,18 @@ final class InnerCalls {
     }
   }
 
+  /** Takes a rejection, or a failure that is attributed to the service. */
+  synchronized void noteOutage(String name) {
+    outage = isRelated(outage) ? outage : name;
+    if (parent != null) {
+      parent.noteOutage(name);
+    }
+  }
+
+  synchronized boolean hasOutage() {
+    return outage != null;
+  }
+
   /** Covers all services, and superseded calls too. */
   synchronized boolean hasNegativeAnswer() {
     return hasNegativeAnswer;
@@ -65,5 +86,9 @@ final class InnerCalls {
     parent = null;
     scope.detach();
     return related.isFailure() || others.isEmpty() ? related : Outcome.IGNORED;
+  }
+
+  private boolean isRelated(String name) {
+    return name != null && (Permit.isBelow(name, service) || Permit.isBelow(service, name));
   }
 }

@@ -873,6 +873,9 @@ public final class Permit {
   private void refuse(Service called, RejectedException rejected) {
     hasInnerFailure = true;
     report(Outcome.CANCELLED);
+    if (observer != null && !hasLost() && !service.isSecondAttempt()) {
+      observer.noteOutage(service.name);
+    }
     service.agent.listeners().rejected(called.name, rejected);
   }
 

@@ -7,6 +7,7 @@ import breakerd.internal.cache.CachedValues;
 import breakerd.internal.cache.FallbackStore;
 import breakerd.internal.cache.FallbackStore.Entry;
 import breakerd.internal.cache.FallbackStore.Rule;
+import breakerd.internal.outcome.Attribution;
 import java.lang.System.Logger.Level;
 import java.time.Duration;
 import java.util.Objects;
@@ -23,6 +24,10 @@ import java.util.function.UnaryOperator;
  * <p>The client caches results by service, type and key. A key must include everything that the result depends on, such as the
  * operation and the user. All instances for a service share its cache, which cannot tell a {@code List<Price>} from a
  * {@code List<Order>}, because type arguments are erased. Streams and other closeable results are not cached.
+ *
+ * <p>The cache answers only rejections and the service's failures. An exception of your own evicts the key instead, unless it has
+ * such a cause, follows a failure that a nested guard has seen, or is a failure by {@link Service#classify} or the policy's
+ * {@code exceptions}. Its suppressed exceptions must qualify too.
  *
  * @param <T> the type of the calls' results
  */
@@ -94,11 +99,11 @@ public final class PolicyFallback<T> {
       value = inner.run(guarded);
     } catch (Throwable error) {
       inner.end();
-      invalidateIfNegative(store, key, Outcome.ofException(error), inner);
+      boolean isEvicted = evictIf(mayBeDenial(store, error, inner), store, key);
       if (!Service.needsFallback(error)) {
         throw error;
       }
-      Answer<T> answer = substitute(store, key, error);
+      Answer<T> answer = substitute(store, isEvicted ? null : key, error);
       if (answer == null && fallback == null) {
         throw error;
       }
@@ -126,9 +131,9 @@ public final class PolicyFallback<T> {
       }
       inner.end();
       Throwable cause = Futures.unwrap(error);
-      invalidateIfNegative(store, key, Outcome.ofException(cause), inner);
+      boolean isEvicted = evictIf(mayBeDenial(store, cause, inner), store, key);
       boolean isNeeded = !result.isDone() && Service.needsFallback(cause);
-      Answer<T> answer = isNeeded ? substitute(store, key, cause) : null;
+      Answer<T> answer = isNeeded ? substitute(store, isEvicted ? null : key, cause) : null;
       if (answer != null) {
         return CompletableFuture.completedFuture(answer);
       }
@@ -163,10 +168,10 @@ public final class PolicyFallback<T> {
     Outcome reported = inner.end();
     Outcome own = service.outcomeOf(value);
     Outcome outcome = own.result() == Outcome.Result.SUCCESS ? reported : own;
-    if (outcome.result() != Outcome.Result.SUCCESS) {
-      invalidateIfNegative(store, key, own, inner);
-    }
-    Answer<T> answer = outcome.isFailure() ? substitute(store, key, null) : null;
+    boolean hidesDenial = outcome.isFailure() && !own.isFailure() && !inner.hasOutage();
+    boolean isNegative = own.isNegative() || inner.hasNegativeAnswer() || hidesDenial;
+    boolean isEvicted = evictIf(outcome.result() != Outcome.Result.SUCCESS && isNegative, store, key);
+    Answer<T> answer = outcome.isFailure() ? substitute(store, isEvicted ? null : key, null) : null;
     if (answer != null) {
       CachedValues.discard(value);
       return answer;
@@ -177,10 +182,20 @@ public final class PolicyFallback<T> {
     return new Answer<>(value, Source.FRESH, Duration.ZERO);
   }
 
-  private void invalidateIfNegative(FallbackStore store, String key, Outcome own, InnerCalls inner) {
-    if (own.isNegative() || inner.hasNegativeAnswer()) {
+  private static boolean mayBeDenial(FallbackStore store, Throwable error, InnerCalls inner) {
+    return Outcome.ofException(error).isNegative() || inner.hasNegativeAnswer()
+        || switch (Attribution.of(error, store.rule().listed())) {
+          case ATTRIBUTED -> false;
+          case DENIAL -> true;
+          case UNKNOWN -> !inner.hasOutage();
+        };
+  }
+
+  private boolean evictIf(boolean mayBeDenied, FallbackStore store, String key) {
+    if (mayBeDenied) {
       store.invalidate(new Key(type, key));
     }
+    return mayBeDenied;
   }
 
   private void remember(FallbackStore store, String key, T value, long began) {
@@ -202,7 +217,7 @@ public final class PolicyFallback<T> {
     NOT_CACHED.log("breakerd does not cache a result of \"" + service.name + "\": " + problem);
   }
 
-  /** Returns the policy's answer or null, and counts the attempt. */
+  /** Returns the policy's answer or null, and counts the attempt. Nothing is cached under a null key. */
   private Answer<T> substitute(FallbackStore store, String key, Throwable cause) {
     Rule rule = ruleOf(store);
     Answer<T> answer = null;

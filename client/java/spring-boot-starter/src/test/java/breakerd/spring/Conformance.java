@@ -14,6 +14,7 @@ import java.io.InputStreamReader;
 import java.net.ConnectException;
 import java.net.SocketTimeoutException;
 import java.nio.charset.StandardCharsets;
+import java.nio.file.AccessDeniedException;
 import java.sql.SQLException;
 import java.time.Duration;
 import java.util.ArrayList;
@@ -28,6 +29,7 @@ import java.util.concurrent.TimeUnit;
 import java.util.stream.Collectors;
 import org.springframework.http.HttpStatus;
 import org.springframework.web.client.HttpClientErrorException;
+import org.springframework.web.client.HttpServerErrorException;
 
 /** The Java client in the conformance suite. tests/tests/external/conformance/application.rs describes the commands. */
 public final class Conformance {
@@ -163,16 +165,38 @@ public final class Conformance {
       case "timeout" -> throw new SocketTimeoutException();
       case "ignored" -> throw new SQLException("duplicate key", "23505");
       case "unpaid" -> throw new HttpClientErrorException(HttpStatus.PAYMENT_REQUIRED);
+      case "busy" -> throw new HttpServerErrorException(HttpStatus.SERVICE_UNAVAILABLE);
+      case "denied" -> throw new DeniedException();
+      case "forbidden" -> throw new AccessDeniedException("document");
       case "cancelled" -> throw new CancellationException();
       case "slow" -> Thread.sleep(200);
       default -> {}
     }
   }
 
+  private static class AppException extends Exception {
+    private static final long serialVersionUID = 1;
+  }
+
+  private static final class DeniedException extends AppException {
+    private static final long serialVersionUID = 1;
+  }
+
+  private void takeSteps(String steps) throws Exception {
+    for (String step : steps.split(",")) {
+      String[] parts = step.split(":");
+      if (parts.length == 1) {
+        act(step);
+      } else {
+        describe(() -> call(List.of(parts[0]), parts[1], false));
+      }
+    }
+  }
+
   private String fallback(String[] words) throws Exception {
     Answer<String> answer = client.service(words[1]).policyFallback(String.class, json -> json.replace("\"", ""))
         .execute(words[2], () -> {
-          act(words[3]);
+          takeSteps(words[3]);
           return words[4];
         }, words[5].equals("own") ? error -> "own" : null);
     return switch (answer.source()) {

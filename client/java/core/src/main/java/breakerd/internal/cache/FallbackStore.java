@@ -3,6 +3,7 @@ package breakerd.internal.cache;
 import breakerd.internal.base.Line;
 import java.util.HashMap;
 import java.util.LinkedHashMap;
+import java.util.List;
 import java.util.Map;
 import java.util.concurrent.TimeUnit;
 
@@ -22,17 +23,21 @@ public final class FallbackStore {
 
   private final Map<Object, Entry> entries = new LinkedHashMap<>(16, 0.75f, true);
   private long bytes;
-  private volatile Rule rule = new Rule("off", 0, 0, 0, "");
+  private volatile Rule rule = new Rule("off", 0, 0, 0, "", List.of());
 
   // What the application's calls offer.
   private volatile boolean hasKeys;
   private volatile boolean hasFunction;
   private volatile boolean hasWarned;
 
-  /** A policy's {@code fallback}. Zero selects a limit's default. */
-  public record Rule(String strategy, long ageMaxNanos, long entriesMax, long bytesMax, String json) {
+  /**
+   * A policy's {@code fallback}. Zero selects a limit's default. {@code listed} has the names in the policy's
+   * {@code exceptions}, and after a {@code !} those in its {@code ignore}.
+   */
+  public record Rule(String strategy, long ageMaxNanos, long entriesMax, long bytesMax, String json, List<String> listed) {
     public static Rule of(Line line) {
-      return new Rule(line.text(2), TimeUnit.MICROSECONDS.toNanos(line.number(3)), line.number(4), line.number(5), line.text(6));
+      return new Rule(line.text(2), TimeUnit.MICROSECONDS.toNanos(line.number(3)), line.number(4), line.number(5), line.text(6),
+          List.of(line.text(7).split(",")));
     }
 
     public Rule {

@@ -68,6 +68,18 @@ public final class Classifier {
     DECIDED.put(error, outcome);
   }
 
+  /** Returns the outcome that a guard has given to this exception, or null. */
+  static Outcome decided(Throwable error) {
+    return DECIDED.get(error);
+  }
+
+  /** Classifies one exception, without its causes, if it has a code or a status, or is a timeout or a network error. */
+  static Optional<Outcome> ofRemote(Throwable cause) {
+    return DatabaseErrors.ofCode(cause).or(() -> ofAws(cause)).or(() -> ofCause(cause, ErrorRules.codeOf(cause)))
+        .or(() -> DatabaseErrors.ofClass(cause))
+        .or(() -> Optional.of(ClientErrors.POOL_TIMEOUT).filter(timeout -> ClientErrors.isPoolTimeout(cause)));
+  }
+
   public static boolean isRejection(Throwable error) {
     try {
       return causes(error).anyMatch(RejectedException.class::isInstance);

@@ -1,0 +1,212 @@
+"""Which errors the cache answers, where that is specific to Python. The conformance suite has the common rules."""
+
+import asyncio
+import functools
+import socket
+import sqlite3
+import struct
+import threading
+import unittest
+import urllib.error
+import urllib.request
+from collections.abc import Callable
+from contextlib import suppress
+from typing import Any, NoReturn
+
+import aiohttp
+import httpx
+import requests
+
+import breakerd
+from breakerd.testing import FakeClient
+from breakerd_requests import BreakerAdapter
+
+
+class OwnError(Exception):
+    pass
+
+
+class StatusError(Exception):
+    def __init__(self, status: int) -> None:
+        self.status = status
+
+
+def throw(error: BaseException, cause: BaseException | None = None) -> NoReturn:
+    raise error from cause
+
+
+def check(status: int) -> None:
+    if status == 403:
+        raise OwnError
+
+
+def with_requests(url: str) -> None:
+    response = requests.get(url, timeout=0.5)
+    check(response.status_code)
+    response.raise_for_status()
+
+
+def with_httpx(url: str) -> None:
+    response = httpx.get(url, timeout=0.5)
+    check(response.status_code)
+    response.raise_for_status()
+
+
+def with_urllib(url: str) -> None:
+    try:
+        with urllib.request.urlopen(url, timeout=0.5) as response:
+            response.read()
+    except urllib.error.HTTPError as error:
+        error.close()
+        check(error.code)
+        raise
+
+
+def with_aiohttp(url: str) -> None:
+    async def get() -> None:
+        async with aiohttp.ClientSession(timeout=aiohttp.ClientTimeout(0.5)) as session, session.get(url) as response:
+            check(response.status)
+            response.raise_for_status()
+            await response.read()
+
+    asyncio.run(get())
+
+
+class Denials(unittest.TestCase):
+    def setUp(self) -> None:
+        self.client = FakeClient()
+        self.client.cache_responses("pay", 600)
+        self.pay = self.client.service("pay")
+
+    def is_answered(self, work: Callable[[], object], **options: Any) -> bool:
+        """Caches a result, and returns whether it answers the call. Otherwise the call must have evicted it."""
+        plain = self.pay.policy_fallback(key=lambda _: "key", cache="shared")(lambda work: work())
+        tested = self.pay.policy_fallback(key=lambda: "key", cache="shared", fallback=str, **options)(work)
+        plain(lambda: "salaries")
+        is_answered, is_kept = False, False
+        with suppress(Exception):
+            answer = tested()
+            is_answered = (asyncio.run(answer) if asyncio.iscoroutine(answer) else answer).source == "cached"
+        with suppress(ConnectionError):
+            is_kept = plain(lambda: throw(ConnectionError())).source == "cached"
+        self.assertEqual(is_kept, is_answered)
+        return is_answered
+
+    def serve(self, answer: bytes | None) -> str:
+        """Answers each request with these bytes, or resets its connection."""
+        listener = self.enterContext(socket.create_server(("127.0.0.1", 0)))
+        self.addCleanup(listener.shutdown, socket.SHUT_RDWR)
+
+        def run() -> None:
+            with suppress(OSError):
+                while True:
+                    with listener.accept()[0] as connection:
+                        connection.recv(65_536)
+                        if answer is None:
+                            connection.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
+                        else:
+                            connection.sendall(answer)
+
+        threading.Thread(target=run, daemon=True).start()
+        return f"http://127.0.0.1:{listener.getsockname()[1]}/"
+
+    def serve_status(self, status: int) -> str:
+        return self.serve(b"HTTP/1.1 %d X\r\nContent-Length: 0\r\nConnection: close\r\n\r\n" % status)
+
+    def test_the_failures_of_real_clients_are_answered_but_no_denial(self) -> None:
+        silent, refusing = self.enterContext(socket.create_server(("127.0.0.1", 0))), self.enterContext(socket.socket())
+        refusing.bind(("127.0.0.1", 0))
+        urls = {str(status): self.serve_status(status) for status in (401, 403, 410, 429, 503)} | {
+            "reset": self.serve(None),
+            "cut off": self.serve(b"HTTP/1.1 200 OK\r\nContent-Length: 9\r\n\r\ncut"),
+            "TLS": self.serve_status(200).replace("http", "https"),
+            "timeout": f"http://127.0.0.1:{silent.getsockname()[1]}/",
+            "refused": f"http://127.0.0.1:{refusing.getsockname()[1]}/",
+        }
+        for get in (with_requests, with_httpx, with_urllib, with_aiohttp):
+            for name, url in urls.items():
+                with self.subTest(get.__name__, ending=name):
+                    self.assertEqual(self.is_answered(functools.partial(get, url)), name not in ("401", "403", "410"))
+
+    def test_an_own_error_is_answered_by_what_the_adapter_saw_last(self) -> None:
+        session = self.enterContext(requests.Session())
+        session.mount("http://", BreakerAdapter(self.client))
+        busy, denying, good = map(self.serve_status, (503, 403, 200))
+
+        def read(*urls: str) -> None:
+            for url in urls:
+                session.get(url, timeout=5)
+            raise OwnError
+
+        for urls, expected in (([busy], True), ([denying], False), ([busy, denying], False), ([busy, good], False)):
+            self.assertEqual(self.is_answered(functools.partial(read, *urls)), expected, urls)
+
+    def test_an_earlier_failure_does_not_explain_a_denial(self) -> None:
+        def retry(first: Callable[[], object]) -> None:
+            try:
+                first()
+            except ConnectionError, TimeoutError, breakerd.Rejected:
+                raise OwnError  # noqa: B904 - The implicit context is the subject.
+
+        self.client.open_breaker("backup")
+        rejected = self.assertRaises(breakerd.Rejected)
+        with rejected:
+            self.client.service("backup").call(str)
+        for error in (ConnectionError(), TimeoutError(), rejected.exception):
+            self.assertFalse(self.is_answered(functools.partial(retry, functools.partial(throw, error))), error)
+            self.assertFalse(self.is_answered(functools.partial(throw, PermissionError(), error)), error)
+            self.assertFalse(self.is_answered(functools.partial(throw, StatusError(403), error)), error)
+            self.assertTrue(self.is_answered(functools.partial(throw, OwnError(), error)), error)
+
+    def test_each_member_of_a_group_must_be_a_failure_of_the_service(self) -> None:
+        for member, expected in ((TimeoutError(), True), (OwnError(), False), (StatusError(403), False)):
+            group = ExceptionGroup("calls", [ConnectionError(), member])
+            self.assertEqual(self.is_answered(functools.partial(throw, group)), expected, member)
+
+    def test_a_database_is_answered_only_if_it_has_failed(self) -> None:
+        database_error = type("DatabaseError", (Exception,), {})
+        for state, expected in (("53300", True), ("42501", False), (None, False)):
+            error = type("OperationalError", (database_error,), {"sqlstate": state})("insufficient privileges")
+            self.assertEqual(self.is_answered(functools.partial(throw, error)), expected, state)
+        database = sqlite3.connect(":memory:")
+        self.addCleanup(database.close)
+        database.set_authorizer(lambda *_: sqlite3.SQLITE_DENY)
+        self.assertFalse(self.is_answered(lambda: database.execute("select 1")))
+
+    def test_classify_marks_an_error_also_in_an_inner_guard(self) -> None:
+        work = functools.partial(throw, OwnError())
+        self.assertFalse(self.is_answered(work, classify=lambda _: None))
+        self.assertTrue(self.is_answered(work, classify=lambda _: "failure"))
+        self.assertTrue(self.is_answered(self.pay.guard(lambda: throw(OwnError()), classify=lambda _: "failure")))
+        self.assertFalse(self.is_answered(self.pay.guard(lambda: throw(OwnError()))))
+
+    def test_a_result_does_not_hide_an_inner_guards_denial(self) -> None:
+        def read(error: Exception) -> None:
+            with suppress(Exception):
+                self.pay.call(throw, error)
+
+        self.assertFalse(self.is_answered(lambda: read(OwnError())))
+        self.assertTrue(self.is_answered(lambda: read(ConnectionError())))
+
+    def test_an_async_function_follows_the_same_rule(self) -> None:
+        async def read(error: Exception) -> None:
+            raise error
+
+        self.assertFalse(self.is_answered(functools.partial(read, OwnError())))
+        self.assertTrue(self.is_answered(functools.partial(read, ConnectionError())))
+
+    def test_a_slower_success_does_not_undo_the_eviction(self) -> None:
+        call = self.pay.policy_fallback(key=lambda _: "key")(lambda work: work())
+
+        def deny() -> None:
+            self.assertRaises(OwnError, call, lambda: throw(OwnError()))
+
+        def overtaken() -> str:
+            thread = threading.Thread(target=deny)
+            thread.start()
+            thread.join()
+            return "salaries"
+
+        self.assertEqual(call(overtaken).value, "salaries")
+        self.client.open_breaker("pay")
+        self.assertRaises(breakerd.Rejected, call, str)
