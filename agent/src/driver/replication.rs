@@ -7,9 +7,8 @@ use breaker_client::wire::Reason;
 
 use super::Driver;
 use crate::core::cluster::overrides::clocks::SKEW_MAX;
-use crate::core::cluster::overrides::{ClusterOverride, Pushed, Replication};
+use crate::core::cluster::overrides::{Pushed, Replication};
 use crate::core::members::MemberView;
-use crate::core::name::HostId;
 use crate::core::time::MonoTime;
 use crate::mail::ToPeers;
 use crate::notices::notice;

@@ -89,7 +89,7 @@ impl Driver {
     }
 
     fn record_own_copies(&mut self, now: MonoTime, refresh_after: Duration) {
-        if !self.engine.members.peers().iter().any(can_carry) {
+        if !self.engine.members.peers().iter().any(MemberView::is_replica) {
             return;
         }
         let clock = self.clock(now);

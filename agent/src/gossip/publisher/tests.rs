@@ -3,7 +3,6 @@
 use proptest::prelude::*;
 
 use super::*;
-use crate::core::name::HostId;
 
 fn service(name: &str) -> ServiceName {
     ServiceName::parse(name).unwrap()

@@ -12,7 +12,7 @@ use crate::core::calls::totals::{OutcomeCounts, Totals};
 use crate::core::fnv::Fnv;
 use crate::core::name::ServiceName;
 use crate::core::outage::OutageStats;
-use crate::storage::saved::{SavedService, SavedShard};
+use crate::storage::saved::SavedService;
 
 /// A directory that is removed with the value.
 struct Folder(TempDir);

@@ -1,4 +1,6 @@
-//! Tests the register under any order of delivery, after absences, at its limits, and with agents that lack it.
+//! Tests the register under any order of delivery, after absences, and at its limits.
+
+use std::collections::BTreeMap;
 
 use proptest::prelude::*;
 
