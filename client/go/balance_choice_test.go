@@ -41,7 +41,7 @@ func TestBalanceFollowsWeights(t *testing.T) {
 		agent, client, _ := weighted(t, equalWeights)
 		web := p.web(client, p.base())
 		getWith := func(weights string) string {
-			agent.Set(testkit.Policy{Revision: 5, Weights: weights})
+			agent.Set(testkit.Policy{Weights: weights})
 			client.Flush()
 			return p.get(web, "/")
 		}
@@ -207,7 +207,7 @@ func TestBalanceChangesNothingElse(t *testing.T) {
 
 func TestBalanceReportsEachNewAnswer(t *testing.T) {
 	p := newPods(t, "http")
-	agent, client, api := withTests(t, equalWeights)
+	agent, client, api := weighted(t, equalWeights)
 	web := p.web(client, &http.Transport{DisableKeepAlives: true})
 	p.resolveTo("::1", podA)
 	p.get(web, "/")

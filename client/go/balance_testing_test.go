@@ -28,7 +28,7 @@ func TestBalanceTestsAddressOnceOnItsOwnConnection(t *testing.T) {
 		agent, client, _ := weighted(t, p.weight(podB, 0)+equalWeights)
 		web := p.web(client, p.base())
 		usual := p.get(web, "/")
-		agent.Set(testkit.Policy{Revision: 5, Weights: p.askForTest(podB) + p.askForTest("127.0.0.9") + equalWeights})
+		agent.Set(testkit.Policy{Weights: p.askForTest(podB) + p.askForTest("127.0.0.9") + equalWeights})
 		client.Flush()
 		var tests []int
 		for call := range 30 {
@@ -40,14 +40,16 @@ func TestBalanceTestsAddressOnceOnItsOwnConnection(t *testing.T) {
 		expectText(t, fmt.Sprint(tests), "[10]")
 		testkit.ExpectResults(t, agent, client, strings.Repeat("success ", 30)+"success")
 		testkit.WaitFor(t, "the end of the test", func() bool { return p.closed.Load() == 1 && p.isReported(agent, podB, "success") })
-		expectText(t, linesOf(agent, client, "testing", "lookup"), "[]")
+		if lines := agent.Lines("testing"); len(lines) != 1 {
+			t.Error(lines)
+		}
 	})
 }
 
 func TestBalanceLeavesAddressThatIsOutAndTestsItAtOnce(t *testing.T) {
 	forProtocols(t, func(t *testing.T, p *pods) {
 		p.resolveTo(podA, podB)
-		agent, client, _ := withTests(t, p.weight(podA, 0)+equalWeights)
+		agent, client, _ := weighted(t, p.weight(podA, 0)+equalWeights)
 		web := p.web(client, p.base())
 		podsWith := func(weights string) string {
 			agent.Set(testkit.Policy{Weights: weights + equalWeights})
@@ -65,7 +67,7 @@ func TestBalanceLeavesAddressThatIsOutAndTestsItAtOnce(t *testing.T) {
 func TestBalanceTestsWithItsFirstConnection(t *testing.T) {
 	forProtocols(t, func(t *testing.T, p *pods) {
 		p.resolveTo(podA, podB)
-		_, client, _ := withTests(t, p.out(podB)+p.askForTest(podB)+equalWeights)
+		_, client, _ := weighted(t, p.out(podB)+p.askForTest(podB)+equalWeights)
 		web := p.web(client, p.base())
 		var lookups atomic.Int64
 		request := testkit.Must(http.NewRequest("POST", p.url, struct{ io.Reader }{strings.NewReader("order")}))
@@ -80,7 +82,7 @@ func TestBalanceTestsWithItsFirstConnection(t *testing.T) {
 func TestBalanceMakesOneTestInItsFirstBurst(t *testing.T) {
 	forProtocols(t, func(t *testing.T, p *pods) {
 		p.resolveTo(podA, podB)
-		agent, client, _ := withTests(t, p.out(podB)+p.askForTest(podB)+equalWeights)
+		agent, client, _ := weighted(t, p.out(podB)+p.askForTest(podB)+equalWeights)
 		web, answers, all := p.web(client, p.base()), make(chan string), ""
 		if p.protocol == "https" {
 			// On a busy machine, twenty handshakes are so late that some would also try podB.
@@ -105,7 +107,7 @@ func TestBalanceTestTakesAnotherAddressIfItsOwnRefusesOrHasLeft(t *testing.T) {
 		web := p.web(client, p.base())
 		p.get(web, "/")
 		p.resolveTo(podA, podRefusing)
-		agent.Set(testkit.Policy{Revision: 5, Weights: p.askForTest(tested) + p.weight(podB, 1) + equalWeights})
+		agent.Set(testkit.Policy{Weights: p.askForTest(tested) + p.weight(podB, 1) + equalWeights})
 		client.Flush()
 		for range 12 {
 			expectText(t, podOf(p.get(web, "/")), podA)

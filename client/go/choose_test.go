@@ -52,13 +52,7 @@ func duringCallTo(service *breakerd.Service, instance string, work func(context.
 }
 
 func weighted(t *testing.T, weights string) (*testkit.Agent, *breakerd.Client, *breakerd.Service) {
-	agent, client := testkit.Connect(t, testkit.Policy{Revision: 5, Weights: weights})
-	return agent, client, client.Service("api")
-}
-
-// withTests is like weighted, with an agent that takes tests and lookups.
-func withTests(t *testing.T, weights string) (*testkit.Agent, *breakerd.Client, *breakerd.Service) {
-	agent, client := testkit.Connect(t, testkit.Policy{Revision: 7, Weights: weights})
+	agent, client := testkit.Connect(t, testkit.Policy{Weights: weights})
 	return agent, client, client.Service("api")
 }
 
@@ -93,14 +87,14 @@ func TestSharesFollowWeights(t *testing.T) {
 }
 
 func TestInstanceThatIsOutIsTheLastResortExceptInOrder(t *testing.T) {
-	_, _, api := withTests(t, "weight api z 0 0 1\nout api a\nout api z\n"+equalWeights)
+	_, _, api := weighted(t, "weight api z 0 0 1\nout api a\nout api z\n"+equalWeights)
 	expectText(t, anyOf(api, "ab", "", 50), strings.Repeat("b", 50))
 	expectText(t, anyOf(api, "za", "", 10)+firstOf(api, "ab", "", 10), strings.Repeat("a", 20))
 }
 
 func TestOneChoiceTestsInstanceThatIsOut(t *testing.T) {
 	for _, weights := range []string{equalWeights, "weights api 1 0 0\n"} {
-		agent, client, api := withTests(t, "weight api c 1 1 0\nout api a\ntest api a\ntest api c\n"+weights)
+		agent, client, api := weighted(t, "weight api c 1 1 0\nout api a\ntest api a\ntest api c\n"+weights)
 		expectText(t, firstOf(api, "ba", "", 1)+anyOf(api, "bca", "", 1)+anyOf(api, "ba", "", 3), "babbb")
 		expectText(t, linesOf(agent, client, "testing"), "[[testing api a]]")
 	}
@@ -108,7 +102,7 @@ func TestOneChoiceTestsInstanceThatIsOut(t *testing.T) {
 
 func TestRetryOrRejectedChoiceLeavesTheTest(t *testing.T) {
 	const weights = "out api a\ntest api a\n" + equalWeights
-	agent, client, api := withTests(t, weights)
+	agent, client, api := weighted(t, weights)
 	expectText(t, anyOf(api, "c", "c", 1)+anyOf(api, "abc", "", 1), "cb")
 	agent.Set(testkit.Policy{Weights: weights, State: "forced_open"})
 	client.Flush()
@@ -222,21 +216,19 @@ func TestHangingCallIsOverdueOnce(t *testing.T) {
 }
 
 func TestRejectingInstancesAreSkippedSilently(t *testing.T) {
-	for revision, weights := range map[int]string{0: "", 4: "", 5: "weights api 1 0 0\n"} {
-		agent, client := testkit.Connect(t, testkit.Policy{Revision: revision, Weights: weights, ForcedOpen: []string{"api/a", "api/b"}})
-		api, rejections := client.Service("api"), 0
-		client.Listen(func(context.Context, breakerd.Event) { rejections++ })
-		expectText(t, firstOf(api, "abc", "", 1)+anyOf(api.WithWait(time.Hour), "abc", "", 3)+anyOf(api, "ab", "", 1), "cccc-")
-		testkit.ExpectResults(t, agent, client, "success success success success")
-		if lines := agent.Lines("choosing", "chosen"); rejections != 1 || (len(lines) > 0) != (revision == 5) {
-			t.Error(revision, rejections, lines)
-		}
+	agent, client := testkit.Connect(t, testkit.Policy{Weights: "weights api 1 0 0\n", ForcedOpen: []string{"api/a", "api/b"}})
+	api, rejections := client.Service("api"), 0
+	client.Listen(func(context.Context, breakerd.Event) { rejections++ })
+	expectText(t, firstOf(api, "abc", "", 1)+anyOf(api.WithWait(time.Hour), "abc", "", 3)+anyOf(api, "ab", "", 1), "cccc-")
+	testkit.ExpectResults(t, agent, client, "success success success success")
+	if lines := agent.Lines("choosing", "chosen"); rejections != 1 || len(lines) == 0 {
+		t.Error(rejections, lines)
 	}
 }
 
 func TestWaitingChoiceTakesAnyInstanceThatReturns(t *testing.T) {
 	const aIsOpen = "weight api a 0 0 1\n" + equalWeights
-	agent, client := testkit.Connect(t, testkit.Policy{Revision: 5, Weights: "weight api b 0 0 1\n" + aIsOpen, ForcedOpen: []string{"api/a", "api/b"}})
+	agent, client := testkit.Connect(t, testkit.Policy{Weights: "weight api b 0 0 1\n" + aIsOpen, ForcedOpen: []string{"api/a", "api/b"}})
 	chosen := make(chan string)
 	go func() { chosen <- firstOf(client.Service("api").WithWait(time.Minute), "ab", "", 1) }()
 	expectWaiters(t, agent, 1)

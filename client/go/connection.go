@@ -101,9 +101,17 @@ func (l *link) read(socket net.Conn, opening string, greeted chan<- struct{}) er
 	if err := checkGreeting(greeting); err != nil {
 		return err
 	}
-	close(greeted)
 	lines := bufio.NewScanner(socket)
 	lines.Split(completeLines)
+	// The first line is a heartbeat. Nothing is written before it, because an older agent could misread that.
+	if lines.Scan() {
+		heartbeat := fields(strings.Split(lines.Text(), "\t"))
+		if heartbeat.text(0) != "heartbeat" || heartbeat.number(1) < revisionMin {
+			return errors.New(tooOld)
+		}
+		l.receive(heartbeat)
+		close(greeted)
+	}
 	for lines.Scan() {
 		l.receive(strings.Split(lines.Text(), "\t"))
 	}

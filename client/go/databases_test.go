@@ -112,7 +112,7 @@ func TestReportsCarryWhatAPolicyCanList(t *testing.T) {
 		{mongoError{Code: 10107}, "ignored|mongo_10107|breakerd_test.mongoError"},
 		{errors.New("redis: connection pool timeout"), "timeout|pool_timeout|errors.errorString"},
 		{fmt.Errorf("no EC2 IMDS role found, %w", syscall.EHOSTUNREACH), "ignored|no_credentials|fmt.wrapError,syscall.Errno"},
-		{statusError(404), "ignored||"},
+		{statusError(404), "ignored|http_404|"},
 		{syscall.ECONNREFUSED, "failure|connect|syscall.Errno,ECONNREFUSED"},
 		{syscall.ECONNRESET, "failure|connect|syscall.Errno"},
 		{breakerd.WithOutcome(sql.ErrNoRows, breakerd.Outcome{Result: breakerd.Ignored, Kind: "no_rows"}), "ignored||"},

@@ -190,7 +190,7 @@ func TestQueueIsNoLatencyAndExcusesALateTimeout(t *testing.T) {
 
 func TestQueuedCallKeepsItsWorker(t *testing.T) {
 	p := newPods(t, "http")
-	agent := testkit.NewAgent(t, testkit.Policy{Revision: 6})
+	agent := testkit.NewAgent(t, testkit.Policy{})
 	agent.Start(t)
 	client := breakerd.New(breakerd.Options{Socket: agent.Socket, Deadline: time.Minute, Workers: 8})
 	defer client.Close()

@@ -233,7 +233,7 @@ func (b *fakeBreaker) requestWeights(time.Duration, int) bool {
 
 func (*fakeBreaker) awaitWeights(context.Context, int) {}
 func (*fakeBreaker) sendReports(bool)                  {}
-func (*fakeBreaker) knowsTests() bool                  { return false }
+func (*fakeBreaker) hasAgent() bool                    { return false }
 
 func (b *fakeBreaker) httpTraffic() *httpparts.Traffic { return &b.traffic }
 

@@ -5,8 +5,6 @@ package breakerd
 
 import "strconv"
 
-const statusRevision = 5 // The first that counts one.
-
 // ignoredHTTP returns the kind of a response with this outcome and status, or an empty text unless it is ignored.
 func ignoredHTTP(outcome Outcome, status int) string {
 	if outcome.Result != Ignored {

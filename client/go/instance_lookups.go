@@ -31,7 +31,7 @@ func (t *instanceTable) reportLookup(name string, addresses []string, at time.Du
 		maps.DeleteFunc(t.lookups, func(_ string, l reportedLookup) bool { return at-l.at >= lookupRepeatedAfter })
 		latest, isKnown := t.lookups[name]
 		hasRoom := len(t.lines) < instanceBytesMax && (isKnown || len(t.lookups) < lookupsMax)
-		if !t.source.knowsTests() || !hasRoom || slices.Equal(latest.addresses, addresses) {
+		if !t.source.hasAgent() || !hasRoom || slices.Equal(latest.addresses, addresses) {
 			return
 		}
 		if t.lookups == nil {

@@ -78,7 +78,7 @@ func (t *instanceTable) addChosen(i *instance, calls int, wasOverdue bool, call 
 	if wasOverdue {
 		overdue = 1
 	}
-	t.lines = fmt.Appendf(t.lines, "chosen\t%s\t%s\t%d\t%d\t%s\n", t.service, i.name, calls, overdue, callFields(call, weightsRevision))
+	t.lines = fmt.Appendf(t.lines, "chosen\t%s\t%s\t%d\t%d\t%s\n", t.service, i.name, calls, overdue, callFields(call))
 }
 
 func (t *instanceTable) watch(c *choice) {

@@ -32,7 +32,7 @@ func (c *choice) dueForTest(f *filter, includesSuspects bool) candidate {
 
 // beginTest tells the agent at once, so that it asks no other process.
 func (t *instanceTable) beginTest(i *instance, at time.Duration) {
-	if i.testedAt = at; t.source.knowsTests() && len(t.lines) < instanceBytesMax {
+	if i.testedAt = at; t.source.hasAgent() && len(t.lines) < instanceBytesMax {
 		t.lines, t.isUrgent = fmt.Appendf(t.lines, "testing\t%s\t%s\n", t.service, i.name), true
 	}
 }

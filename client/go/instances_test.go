@@ -76,7 +76,7 @@ func TestShuffleIsRestored(t *testing.T) {
 
 func TestWeightsAreRenewedAndExpire(t *testing.T) {
 	l, pay := unconnected()
-	l.receive(fields{"heartbeat", "5"})
+	l.receive(fields{"heartbeat", "8"})
 	began := now()
 	for _, step := range []struct {
 		second, offered int
@@ -102,12 +102,13 @@ func TestLookupsAreSplitAndRepeatedLater(t *testing.T) {
 	}
 	lines := "lookup\tpay\tpay:80\t0\t" + strings.Join(addresses[:64], ",") + "\nlookup\tpay\tpay:80\t1\t10.0.0.164:80\n"
 	for _, step := range []struct {
-		second          time.Duration
-		revision, lines string
-	}{{0, "6", ""}, {1, "7", lines}, {5, "", ""}, {6, "", lines}, {7, "7", lines}} {
-		if step.revision != "" {
+		second   time.Duration
+		connects bool
+		lines    string
+	}{{0, false, ""}, {1, true, lines}, {5, false, ""}, {6, false, lines}, {7, true, lines}} {
+		if step.connects {
 			l.lose("restarted")
-			l.receive(fields{"heartbeat", step.revision})
+			l.receive(fields{"heartbeat", "8"})
 		}
 		l.instancesOf(pay).reportLookup("pay:80", addresses, step.second*time.Second)
 		if got := string(l.instancesOf(pay).drain(nil)); got != step.lines {

@@ -8,10 +8,9 @@ import (
 )
 
 const (
-	lagRevision = 8                     // The first with `lag`.
-	delayMin    = 20 * time.Millisecond // A shorter delay is ordinary scheduling.
-	lagProbe    = 10 * time.Millisecond
-	lagCalm     = time.Second // The measuring ends after this long without a delay.
+	delayMin = 20 * time.Millisecond // A shorter delay is ordinary scheduling.
+	lagProbe = 10 * time.Millisecond
+	lagCalm  = time.Second // The measuring ends after this long without a delay.
 )
 
 // lateness sleeps, and returns how late it has got its turn. A timer's goroutine overtakes the others unless it yields.
@@ -42,7 +41,7 @@ func (l *link) measureLag(ctx context.Context, delay time.Duration) {
 func (l *link) reportLag(delay time.Duration) {
 	l.mutex.Lock()
 	defer l.mutex.Unlock()
-	if l.revision.Load() >= lagRevision {
+	if l.isConnected.Load() {
 		l.unsent = fmt.Appendf(l.unsent, "lag\t%d\n", delay.Microseconds())
 		signal(l.urgent)
 	}

@@ -38,7 +38,7 @@ type link struct {
 	listeners   listeners
 	pool        pool
 	served      servedNames
-	revision    atomic.Int64 // Of the agent's protocol. Zero until a connection's first heartbeat.
+	isConnected atomic.Bool  // From a connection's first heartbeat to its end.
 	isAway      atomic.Bool  // Whether there is a problem, for readers without the mutex.
 	isLost      atomic.Bool  // Whether a connection has ended since the agent's last line.
 	working     atomic.Int32 // The reader and the writer, while they do not wait for the socket.
@@ -80,7 +80,7 @@ func newLink(options Options) *link {
 	l.open, l.endWaits = context.WithCancel(ctx)
 	l.logger = options.Logger
 	l.pool.workers, l.pool.source = l.poolSize()
-	l.setDefaultMode(false)
+	l.pool.isEnforced = l.pool.isStated() || options.LocalBreaker != nil
 	if openLinks.Add(1) > manyClients && !hasWarnedOfClients.Swap(true) {
 		l.log().Warn("breakerd: many clients are open, and each has a connection; create one for the process, or close them")
 	}
@@ -227,15 +227,11 @@ func (l *link) askForPermit(ctx context.Context, t *tally, g *grant, sampled int
 func (l *link) sendAcquire(ctx context.Context, t *tally, g *grant, sampled int64, wait time.Duration) fields {
 	t.notePoolUse(0)
 	t.unconfirmedFailures.Store(0)
-	ticket := ""
-	if l.revision.Load() >= slotRevision {
-		ticket = g.worker.slotTicket()
-	}
 	progress := t.progressOf(g)
 	if progress.Levels > 0 {
 		sampled = 0
 	}
-	return l.ask(ctx, t, acquireLine(t.name, sampled, wait, ticket, progress))
+	return l.ask(ctx, t, acquireLine(t.name, sampled, wait, g.worker.slotTicket(), progress))
 }
 
 // unanswered rejects a call that needs a permit while the copy of the decision is valid.
@@ -247,8 +243,9 @@ func (l *link) unanswered(t *tally) error {
 	}
 	l.mutex.Lock()
 	problem := l.problem
+	isNews := problem != "" && !l.hasWarned.Swap(true)
 	l.mutex.Unlock()
-	if problem != "" && !l.hasWarned.Swap(true) {
+	if isNews {
 		effect := "calls are allowed unguarded"
 		if l.options.LocalBreaker != nil {
 			effect = "local breakers decide"
@@ -355,8 +352,7 @@ func (l *link) receive(line fields) {
 			})
 		}
 	case "heartbeat":
-		l.revision.Store(line.number(1))
-		l.setDefaultMode(line.number(1) < poolRevision)
+		l.isConnected.Store(true)
 		l.sendServed()
 		for _, each := range l.tallies {
 			toConfirm = append(toConfirm, each)
@@ -394,8 +390,11 @@ func (l *link) lose(problem string) {
 	l.mutex.Lock()
 	defer l.mutex.Unlock()
 	l.isLost.Store(true)
+	if problem == tooOld && l.problem != tooOld {
+		l.hasWarned.Store(false) // A warning about the agent's absence has not named this cause.
+	}
 	l.setProblem(problem)
-	l.revision.Store(0)
+	l.isConnected.Store(false)
 	l.served.sent = 0
 	for _, t := range l.tallies {
 		t.follow(nil)

@@ -57,13 +57,13 @@ func TestFirstCallAfterRetryHintAsksAgent(t *testing.T) {
 	}
 }
 
-func TestOlderAgentGetsNoWatch(t *testing.T) {
+func TestHeartbeatRenewsASubscriptionOnce(t *testing.T) {
 	l, _ := unconnected()
 	(&Client{agent: l}).Listen(func(context.Context, Event) {})
-	for _, step := range [][2]string{{"", ""}, {"1", "watch\tpay\n"}, {"1", ""}} {
-		l.receive(fields{"heartbeat", step[0]})
-		if batch, _ := l.nextBatch(); string(batch) != step[1] {
-			t.Errorf("sent %q for the revision %q", batch, step[0])
+	for _, want := range []string{"watch\tpay\n", ""} {
+		l.receive(fields{"heartbeat", "8"})
+		if batch, _ := l.nextBatch(); string(batch) != want {
+			t.Errorf("sent %q, want %q", batch, want)
 		}
 	}
 }
@@ -112,7 +112,7 @@ func TestOnlySuccessiveEarlyBreaksAreStrikes(t *testing.T) {
 }
 
 func FuzzLinesKeepTheCacheWithinItsRule(f *testing.F) {
-	f.Add("heartbeat\t1\nfallback\tpay\tcached_response\t1000\t2\t64\t\n" + closedLine + "\nforget\tpay\nfallback\tpay\toff")
+	f.Add("heartbeat\t8\nfallback\tpay\tcached_response\t1000\t2\t64\t\n" + closedLine + "\nforget\tpay\nfallback\tpay\toff")
 	f.Fuzz(func(t *testing.T, text string) {
 		l, pay := unconnected()
 		store := l.fallbacks(pay)

@@ -28,15 +28,14 @@ type pool struct {
 	scopes        scope.Level
 	_             cacheLine
 
-	mutex         sync.Mutex // Also guards each serviceUse, poolUse, waitQueue and worker. It may be taken with any other held.
-	defaultMode   string     // For a service without limits from the agent.
-	hasOlderAgent bool
-	services      map[string]*serviceUse
-	queued        list.List   // Of *poolUse: those with waiting calls, in the order of their turns.
-	timer         *time.Timer // Ends the earliest wait.
-	listed        []*tally    // Those with a report in the next batch.
-	listedQueues  []*waitQueue
-	hasWarned     atomic.Bool // Of waiting calls that hold most workers.
+	mutex        sync.Mutex // Also guards each serviceUse, poolUse, waitQueue and worker. It may be taken with any other held.
+	isEnforced   bool       // For a service without limits from the agent.
+	services     map[string]*serviceUse
+	queued       list.List   // Of *poolUse: those with waiting calls, in the order of their turns.
+	timer        *time.Timer // Ends the earliest wait.
+	listed       []*tally    // Those with a report in the next batch.
+	listedQueues []*waitQueue
+	hasWarned    atomic.Bool // Of waiting calls that hold most workers.
 }
 
 // cacheLine separates a counter that every call writes from the fields that every call reads.
@@ -86,16 +85,6 @@ func (l *link) poolSize() (int64, string) {
 		}
 	}
 	return workersDefault, "default"
-}
-
-// setDefaultMode leaves the protection to an agent that cannot state a mode.
-func (l *link) setDefaultMode(hasOlderAgent bool) {
-	l.pool.change(func() {
-		l.pool.hasOlderAgent = hasOlderAgent
-		if l.pool.defaultMode = "off"; !hasOlderAgent && (l.pool.isStated() || l.options.LocalBreaker != nil) {
-			l.pool.defaultMode = "enforce"
-		}
-	})
 }
 
 func (p *pool) isStated() bool {
@@ -191,11 +180,11 @@ func (u *poolUse) admitAttempt(request *scope.Call, queued int64) bool {
 // applyRule follows the name's mode.
 func (u *poolUse) applyRule(others poolrules.Usage, isRepeated bool) poolrules.Admission {
 	r, at := &u.service.reserve, now()
-	if !u.pool.hasOlderAgent && r.AwaitsAgent(at, others) {
+	if r.AwaitsAgent(at, others) {
 		return poolrules.Admission(r.AgentDue)
 	}
-	mode := cmp.Or(u.mode, u.pool.defaultMode)
-	if u.mode == "" && u.service.connections.Size > 0 && !u.pool.hasOlderAgent {
+	mode := u.mode
+	if mode == "" && (u.pool.isEnforced || u.service.connections.Size > 0) {
 		mode = "enforce"
 	}
 	if mode != "enforce" && mode != "shadow" {

@@ -6,10 +6,7 @@ import (
 	"time"
 )
 
-const (
-	poolRevision   = 2                      // The first with `pool`.
-	reportInterval = 900 * time.Millisecond // Every second heartbeat.
-)
+const reportInterval = 900 * time.Millisecond // Every second heartbeat.
 
 // poolReport is the state of one service's `pool` lines. The pool's mutex guards it.
 type poolReport struct {
@@ -33,7 +30,7 @@ func (t *tally) updateReport(change func(*poolReport)) {
 		r.owed = 2
 	}
 	isDue := r.rejected+r.wouldReject > 0 || r.owed > 0 && now()-r.sent >= reportInterval
-	if isDue && !r.isListed && t.link.revision.Load() >= poolRevision {
+	if isDue && !r.isListed && t.link.isConnected.Load() {
 		r.isListed, p.listed = true, append(p.listed, t)
 		signal(t.link.due)
 	}
@@ -46,7 +43,7 @@ func (l *link) drainReports(batch []byte) []byte {
 	defer p.mutex.Unlock()
 	for _, t := range p.listed {
 		r := &t.use.report
-		if r.isListed = false; l.revision.Load() >= poolRevision {
+		if r.isListed = false; l.isConnected.Load() {
 			known := t.use.service.reserve.Learned()
 			batch = fmt.Appendf(batch, "pool\t%s\t%d\t%s\t0\t0\t%d\t%d\t%d\t%d\t%d\t%d", t.name, p.workers, p.source,
 				t.use.reportedHeld(), min(r.rejected, math.MaxUint32), min(r.wouldReject, math.MaxUint32),

@@ -20,8 +20,8 @@ type testPool struct {
 }
 
 func newTestPool(t *testing.T) testPool {
-	p := testPool{t, &link{open: context.Background(), pool: pool{workers: 4, source: "option"}, tallies: map[string]*tally{}}}
-	p.receive(fields{"heartbeat", "2"})
+	p := testPool{t, &link{open: context.Background(), pool: pool{workers: 4, source: "option", isEnforced: true}, tallies: map[string]*tally{}}}
+	p.receive(fields{"heartbeat", "8"})
 	for _, name := range []string{"pay", "pay/a", "pay/b", "page"} {
 		p.add(name)
 	}
@@ -81,12 +81,6 @@ func TestPoolRejectsAndReportsByMode(t *testing.T) {
 	p, ctx := newTestPool(t), context.Background()
 	p.hold(ctx, "pay", 3)
 	p.expectRejection("pool_full", "slow calls hold 3 of 4 workers, and the rest are reserved")
-	p.receive(fields{"heartbeat", "1"})
-	p.hold(ctx, "pay", 1).report(Outcome{Result: Cancelled})
-	if batch, _ := p.nextBatch(); strings.Contains(string(batch), "pool") {
-		t.Errorf("an older agent gets %q", batch)
-	}
-	p.receive(fields{"heartbeat", "2"})
 	p.receive(fields{"limits", "pay", "shadow", "7"})
 	p.hold(ctx, "pay", 1)
 	p.receive(fields{"limits", "pay", "off", "7"})
@@ -169,7 +163,7 @@ func TestWaitingCallsLeaveTakeTurnsAndFanOut(t *testing.T) {
 func TestNewProcessAdoptsTheFirstLimits(t *testing.T) {
 	for line, want := range map[string]poolrules.Learned{
 		"limits pay/b off 0 50 2000 7": {Samples: 50, Latency: 2 * time.Millisecond, ShortagePPM: 7},
-		"limits pay/b off 0":           {}, "heartbeat 1": {Samples: 99},
+		"limits pay/b off 0":           {},
 	} {
 		p, ctx := newTestPool(t), context.Background()
 		r := &p.pool.services["pay"].reserve
@@ -286,7 +280,7 @@ func TestWaitCoversTheReserve(t *testing.T) {
 
 // fillServicePool gives pay/a its share of ten connections, and returns one of those calls and the result of a further one.
 func (p testPool) fillServicePool(ctx context.Context) (*permitState, <-chan error) {
-	p.pool.workers, p.pool.defaultMode = workersDefault, "off"
+	p.pool.workers, p.pool.isEnforced = workersDefault, false
 	(&Service{agent: p.link, name: "pay"}).WithPool(10)
 	p.hold(ctx, "pay/b", 1).report(Outcome{Result: Success})
 	return p.hold(ctx, "pay/a", 7), p.wait(ctx, "pay/a")

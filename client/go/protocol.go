@@ -18,6 +18,9 @@ import (
 const (
 	hello    = "BRKD\x02\x80\x02\x80"
 	allCalls = 1_000_000 // Shares are in parts per million.
+
+	revisionMin = 8
+	tooOld      = "the agent is too old; upgrade it to 0.2.5 or later"
 )
 
 // terms say how a call is made and reported. They come from a decision, from a permit, or from the local breaker.
@@ -140,7 +143,7 @@ func checkGreeting(greeting [8]byte) error {
 	case "BRKD\x00\x00":
 		return nil
 	case "BRKD\x01\x00":
-		return errors.New("the agent is too old for this library, or for namespaces; upgrade it")
+		return errors.New(tooOld)
 	case "BRKD\x02\x00":
 		return errors.New("the agent has reached its limit of connections; use one client per process")
 	default:
@@ -160,18 +163,18 @@ func acquireLine(service string, sampled int64, wait time.Duration, slotTicket s
 	return strings.TrimRight(text, "\t") + "\n"
 }
 
-func reportLine(service, ticket string, call ended, revision int64) string {
-	return "report\t" + service + "\t" + ticket + "\t" + callFields(call, revision) + "\n"
+func reportLine(service, ticket string, call ended) string {
+	return "report\t" + service + "\t" + ticket + "\t" + callFields(call) + "\n"
 }
 
 // callFields formats the fields that "report" and "chosen" share.
-func callFields(call ended, revision int64) string {
+func callFields(call ended) string {
 	origin := "service"
 	if call.OwnFault {
 		origin = "host"
 	}
 	// A policy's exceptions can turn an ignored call with a kind into a failure.
-	if call.Result == Ignored && call.status != "" && revision >= statusRevision {
+	if call.Result == Ignored && call.status != "" {
 		call.Kind, call.classes = call.status, ""
 	} else if call.Result == Ignored && (call.isChosen || !databaseKind.MatchString(call.Kind)) {
 		call.Kind = ""

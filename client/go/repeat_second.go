@@ -11,8 +11,6 @@ import (
 	repeatrules "example.com/breakerd/internal/repeat"
 )
 
-const repeatRevision = 6 // The first with `repeated`.
-
 var errNoSecond = errors.New("the second attempt is denied")
 
 // secondAttempt is the request for one, with what it has taken so far.
@@ -92,7 +90,7 @@ func (s *secondAttempt) report(isSaved bool) {
 		saved = 1
 	}
 	t.update(func() {
-		if l.revision.Load() >= repeatRevision && len(t.lines) < instanceBytesMax {
+		if l.isConnected.Load() && len(t.lines) < instanceBytesMax {
 			t.lines = fmt.Appendf(t.lines, "repeated\t%s\t%s\t%d\n", t.service, cause, saved)
 		}
 	})
@@ -123,8 +121,7 @@ func (l *link) acquireSecond(ctx context.Context, p, first *permitState) error {
 	p.shareRequestWith(first)
 	return p.tryInstances(ctx, func() error {
 		t := l.tallyOf(p.service)
-		mustAsk := !l.isAway.Load() && (!t.decision.Load().allowsAll() || t.needsConfirmation())
-		if mustAsk && l.revision.Load() < waitRevision || !t.use.isUncontended() {
+		if !t.use.isUncontended() {
 			return errNoSecond
 		}
 		c := waitingCall{permit: p, queue: &waitQueue{tally: t, pool: &l.pool}, wait: time.Microsecond}

@@ -56,7 +56,7 @@ type repeating struct {
 }
 
 func closedPolicy() testkit.Policy {
-	return testkit.Policy{Revision: 6, State: "closed", MayRetry: true, Weights: equalWeights}
+	return testkit.Policy{State: "closed", MayRetry: true, Weights: equalWeights}
 }
 
 func newRepeating(t *testing.T, changes ...func(*testkit.Policy)) *repeating {
@@ -282,12 +282,6 @@ func TestRepeatPassesNoWaitingCall(t *testing.T) {
 	if err := <-waited; !errors.Is(err, context.Canceled) {
 		t.Error(err)
 	}
-}
-
-func TestRepeatIsNotReportedToOlderAgent(t *testing.T) {
-	r := newRepeating(t, func(p *testkit.Policy) { p.Revision = 5 })
-	resultOf(r.api, aFails, bAnswers)
-	r.expect("failure success", "")
 }
 
 func agentless(t *testing.T) *breakerd.Service {

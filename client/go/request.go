@@ -6,8 +6,6 @@ import (
 	"example.com/breakerd/internal/scope"
 )
 
-const requestRevision = 5 // The first that reads a request's progress.
-
 // WithRequest opens a request scope: all calls with the returned context belong to one request. Once a service has
 // answered one of these calls, the request's later calls are allowed even while that service is recovering or
 // overloaded, and new requests are rejected instead. This applies to 50 calls to each service, within 30 s of its first
@@ -45,7 +43,7 @@ func noteProgress(request *scope.Call, service *Service, terms *terms, call ende
 
 // progressOf is zero unless the call continues a request, and the agent can take that into account.
 func (t *tally) progressOf(g *grant) scope.Progress {
-	if g.request == nil || t.link.revision.Load() < requestRevision || t.link.isAway.Load() {
+	if g.request == nil || t.link.isAway.Load() {
 		return scope.Progress{}
 	}
 	return g.request.Progress(t.name, now())

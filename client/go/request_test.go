@@ -19,8 +19,8 @@ import (
 var onlyContinued = testkit.Policy{State: "half_open", OnlyContinued: true}
 
 // beginRequest makes a plain call to "pay" in a new scope. The agent then rejects new requests.
-func beginRequest(ctx context.Context, t *testing.T, revision int, answer error) (context.Context, *testkit.Agent, *breakerd.Service) {
-	agent, client := testkit.Connect(t, testkit.Policy{Revision: revision})
+func beginRequest(ctx context.Context, t *testing.T, answer error) (context.Context, *testkit.Agent, *breakerd.Service) {
+	agent, client := testkit.Connect(t, testkit.Policy{})
 	pay, request := client.Service("pay"), breakerd.WithRequest(ctx)
 	_ = fail(ctx, pay, nil)
 	_, _ = breakerd.DoWithFallback(request, pay, func(context.Context) (int, error) { return 0, answer }, func(error) (int, error) { return 0, nil })
@@ -42,13 +42,12 @@ func levelsOf(ctx context.Context, agent *testkit.Agent, service *breakerd.Servi
 	return 0
 }
 
-func TestRequestContinuesAfterAnAnswerIfTheAgentKnowsScopes(t *testing.T) {
+func TestRequestContinuesAfterAnAnswer(t *testing.T) {
 	for _, each := range []struct {
-		revision  int
 		answer    error
 		continues bool
-	}{{5, nil, true}, {5, statusError(404), true}, {5, io.EOF, false}, {4, nil, false}} {
-		ctx, _, pay := beginRequest(context.Background(), t, each.revision, each.answer)
+	}{{nil, true}, {statusError(404), true}, {io.EOF, false}} {
+		ctx, _, pay := beginRequest(context.Background(), t, each.answer)
 		if err := fail(breakerd.WithRequest(ctx), pay, nil); (err == nil) != each.continues {
 			t.Error(each, err)
 		}
@@ -57,7 +56,7 @@ func TestRequestContinuesAfterAnAnswerIfTheAgentKnowsScopes(t *testing.T) {
 
 func TestWorkLeavesARequestThatHasEnded(t *testing.T) {
 	parent, cancel := context.WithCancel(context.Background())
-	ctx, _, pay := beginRequest(parent, t, 5, nil)
+	ctx, _, pay := beginRequest(parent, t, nil)
 	ctx = context.WithoutCancel(ctx)
 	before := fail(ctx, pay, nil)
 	if cancel(); before != nil || fail(ctx, pay, nil) == nil {
@@ -66,7 +65,7 @@ func TestWorkLeavesARequestThatHasEnded(t *testing.T) {
 }
 
 func TestFiftyParallelCallsContinueAndNestedGuardsCountOnce(t *testing.T) {
-	ctx, _, pay := beginRequest(context.Background(), t, 5, nil)
+	ctx, _, pay := beginRequest(context.Background(), t, nil)
 	errs, allowed := make(chan error), 0
 	for range 60 {
 		go func() {
@@ -86,7 +85,7 @@ func TestFiftyParallelCallsContinueAndNestedGuardsCountOnce(t *testing.T) {
 
 func TestContinuingCallPassesWaitingOnes(t *testing.T) {
 	parent := t.Context()
-	ctx, agent, pay := beginRequest(parent, t, 5, nil)
+	ctx, agent, pay := beginRequest(parent, t, nil)
 	startCall(parent, pay.WithWait(time.Hour), t.Fail)
 	expectWaiters(t, agent, 1)
 	if err := fail(ctx, pay.WithWait(5*time.Second), nil); err != nil {
@@ -97,7 +96,7 @@ func TestContinuingCallPassesWaitingOnes(t *testing.T) {
 func TestProgressIsTheLongestPrefixOfTheSameClient(t *testing.T) {
 	ctx := breakerd.WithRequest(context.Background())
 	for range 2 {
-		agent, client := testkit.Connect(t, testkit.Policy{Revision: 5, Permits: true})
+		agent, client := testkit.Connect(t, testkit.Policy{Permits: true})
 		for want, name := range []string{"a/b/c", "a/bc", "a/b/d", "a/b/c/d", "a/b/c/d"} {
 			if got := levelsOf(ctx, agent, client.Service(name)); got != want {
 				t.Errorf("%s has %d levels, want %d", name, got, want)
@@ -122,7 +121,7 @@ func TestScopeIsBoundedInTimeAndNames(t *testing.T) {
 }
 
 func TestMiddlewareJoinsOnlyItsOwnRequest(t *testing.T) {
-	agent, client := testkit.Connect(t, testkit.Policy{Revision: 5, Permits: true})
+	agent, client := testkit.Connect(t, testkit.Policy{Permits: true})
 	var got []int
 	var latest context.Context
 	call := func(ctx context.Context) { latest, got = ctx, append(got, levelsOf(ctx, agent, client.Service("pay"))) }
@@ -164,7 +163,7 @@ func TestOuterMiddlewareCanReadAParsedForm(t *testing.T) {
 }
 
 func TestEachMessageOfAWebSocketCanBeARequest(t *testing.T) {
-	agent, client := testkit.Connect(t, testkit.Policy{Revision: 5, Permits: true})
+	agent, client := testkit.Connect(t, testkit.Policy{Permits: true})
 	request := httptest.NewRequest("GET", "/", nil)
 	request.Header.Set("Upgrade", "WebSocket")
 	var got []int
@@ -180,7 +179,7 @@ func TestEachMessageOfAWebSocketCanBeARequest(t *testing.T) {
 }
 
 func TestResponseBeginsARequestBeforeItsBodyEnds(t *testing.T) {
-	agent, client := testkit.Connect(t, testkit.Policy{Revision: 5, Permits: true})
+	agent, client := testkit.Connect(t, testkit.Policy{Permits: true})
 	ctx, pay := breakerd.WithRequest(context.Background()), client.Service("pay")
 	permit := testkit.Must(pay.Acquire(ctx))
 	defer permit.Report(breakerd.Outcome{Result: breakerd.Success})
@@ -191,7 +190,7 @@ func TestResponseBeginsARequestBeforeItsBodyEnds(t *testing.T) {
 
 func TestOuterGuardKeepsTheTimeOfAnInnerAnswer(t *testing.T) {
 	const work = 200 * time.Millisecond
-	agent, client := testkit.Connect(t, testkit.Policy{Revision: 5, Permits: true})
+	agent, client := testkit.Connect(t, testkit.Policy{Permits: true})
 	ctx, pay := breakerd.WithRequest(context.Background()), client.Service("pay")
 	testkit.Must(breakerd.Do(ctx, pay, func(ctx context.Context) (int, error) {
 		defer time.Sleep(work)
@@ -205,7 +204,7 @@ func TestOuterGuardKeepsTheTimeOfAnInnerAnswer(t *testing.T) {
 }
 
 func TestSuccessAfterTheTimeoutBeginsNoRequest(t *testing.T) {
-	agent, client := testkit.Connect(t, testkit.Policy{Revision: 5, Permits: true, Timeout: time.Millisecond})
+	agent, client := testkit.Connect(t, testkit.Policy{Permits: true, Timeout: time.Millisecond})
 	ctx, pay := breakerd.WithRequest(context.Background()), client.Service("pay")
 	_, _ = breakerd.Do(ctx, pay, func(context.Context) (int, error) { time.Sleep(5 * time.Millisecond); return 0, nil })
 	if levelsOf(ctx, agent, pay) != 0 {

@@ -12,7 +12,7 @@ import (
 
 // retriesOfPay has been asked once, so that its calls are followed.
 func retriesOfPay(t *testing.T, state string) (*breakerd.Client, breakerd.Retries) {
-	_, client := testkit.Connect(t, testkit.Policy{Revision: 5, State: state})
+	_, client := testkit.Connect(t, testkit.Policy{State: state})
 	retries := breakerd.Retries{Service: client.Service("pay"), FirstWait: time.Microsecond}
 	retries.Allows(context.Background(), fail(context.Background(), retries.Service, io.EOF))
 	return client, retries

@@ -7,10 +7,7 @@ import (
 	"example.com/breakerd/internal/base"
 )
 
-const (
-	servesRevision = 5 // The first with `serves`.
-	servedMax      = 64
-)
+const servedMax = 64
 
 // Serves tells the agent that other programs call this process under the given service name, so that the agent can find
 // the root cause of an outage. It is cheap enough to call for every request. Invalid names, and all names after the
@@ -49,7 +46,7 @@ func (l *link) serves(name string) {
 
 // sendServed queues the names that the connection lacks. The caller holds the mutex.
 func (l *link) sendServed() {
-	if l.revision.Load() < servesRevision {
+	if !l.isConnected.Load() {
 		return
 	}
 	for _, name := range l.served.all()[l.served.sent:] {

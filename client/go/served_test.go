@@ -9,7 +9,7 @@ import (
 )
 
 func TestEachConnectionGetsTheFirstServedNamesOnce(t *testing.T) {
-	agent, client := testkit.Connect(t, testkit.Policy{Revision: 5})
+	agent, client := testkit.Connect(t, testkit.Policy{})
 	var want [][]string
 	for number := range 70 {
 		name := "shop.S" + strconv.Itoa(number)
@@ -23,15 +23,4 @@ func TestEachConnectionGetsTheFirstServedNamesOnce(t *testing.T) {
 	agent.Start(t)
 	want = append(want[:64], want[:64]...)
 	testkit.WaitFor(t, "their repetition", func() bool { return reflect.DeepEqual(agent.Lines("serves"), want) })
-}
-
-func TestAnOlderAgentGetsNoServedNames(t *testing.T) {
-	agent, client := testkit.Connect(t, testkit.Policy{Revision: 4})
-	for _, name := range []string{"shop.Orders", "shop.Stock"} {
-		client.Serves(name)
-		testkit.WaitFor(t, "the agent", client.Flush)
-	}
-	if lines := agent.Lines("serves"); len(lines) > 0 {
-		t.Error(lines)
-	}
 }

@@ -3,8 +3,6 @@ package breakerd
 // A guard with inner calls keeps its slot of max_concurrent until it ends, as "Nested guards" in
 // agent/docs/internals/lines.md specifies.
 
-const slotRevision = 5 // The first with `hold` and `release`.
-
 // slot is a guard's place under max_concurrent, which it lends to one worker at a time. The library tracks the loan
 // itself, because the agent does not see an honoured call. The pool's mutex guards isLent and hasEnded.
 type slot struct {
@@ -31,7 +29,7 @@ func (p *permitState) keepSlot() {
 			p.slot, w.slot.hasEnded = w.slot, false
 		default:
 			p.slot = &slot{tally: t, parent: w.slot, ticket: w.slotTicket()}
-			needsHold = g.terms.isPermit && g.terms.ticket != p.slot.ticket && t.link.revision.Load() >= slotRevision
+			needsHold = g.terms.isPermit && g.terms.ticket != p.slot.ticket && t.link.isConnected.Load()
 			if needsHold {
 				p.slot.ticket, p.slot.isHeldByAgent = g.terms.ticket, true
 			}
@@ -103,7 +101,7 @@ func (s *slot) send(verb string, lines *[]byte) {
 	l := s.tally.link
 	l.mutex.Lock()
 	defer l.mutex.Unlock()
-	if l.revision.Load() >= slotRevision {
+	if l.isConnected.Load() {
 		*lines = append(*lines, verb+"\t"+s.tally.name+"\t"+s.ticket+"\n"...)
 	}
 }

@@ -43,10 +43,7 @@ type status struct {
 func (l *link) state(ctx context.Context, service *Service) State {
 	t := l.tallyOf(service)
 	t.noteUse()
-	if t.state() == StateUnknown && l.revision.Load() < 1 {
-		l.ask(ctx, nil, "sync\n") // A new connection has not shown its revision yet.
-	}
-	if t.state() == StateUnknown && l.revision.Load() >= 1 {
+	if t.state() == StateUnknown {
 		l.mutex.Lock()
 		l.subscribe(t)
 		l.mutex.Unlock()
@@ -55,12 +52,12 @@ func (l *link) state(ctx context.Context, service *Service) State {
 	return t.state()
 }
 
-// subscribe requests a missing decision, once. An older agent would end the connection. The caller holds the link's mutex.
+// subscribe requests a missing decision, once. The caller holds the link's mutex.
 func (l *link) subscribe(t *tally) {
 	t.status.Lock()
 	defer t.status.Unlock()
 	isInUse := now()-t.status.lastUsed < watchTime || t.status.announced != "" && t.status.announced != StateClosed
-	if l.revision.Load() >= 1 && t.decision.Load() == nil && !t.status.isWatchSent && isInUse {
+	if t.decision.Load() == nil && !t.status.isWatchSent && isInUse {
 		t.status.isWatchSent, l.unsent = true, append(l.unsent, "watch\t"+t.name+"\n"...)
 		signal(l.urgent)
 	}

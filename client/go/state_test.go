@@ -47,7 +47,6 @@ func TestIdleServiceIsFollowedUnlessClosed(t *testing.T) {
 		pay := following(state)
 		pay.follow(nil)
 		pay.status.lastUsed -= watchTime
-		pay.link.revision.Store(1)
 		if pay.link.subscribe(pay); pay.status.isWatchSent == (state == StateClosed) {
 			t.Errorf("%s sends %q", state, pay.link.unsent)
 		}

@@ -200,7 +200,7 @@ func (t *tally) report(terms *terms, call ended) ended {
 	} else {
 		t.endRun()
 		if t.reserveLine(1, terms.isPermit) {
-			text := reportLine(t.name, terms.ticket, call, t.link.revision.Load())
+			text := reportLine(t.name, terms.ticket, call)
 			t.lines = append(t.lines, line{text, 1, call.Result != Success && call.Result != Cancelled})
 		}
 	}

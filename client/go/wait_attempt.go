@@ -87,7 +87,7 @@ func (c *waitingCall) decide(ctx context.Context, t *tally) (*refusal, error) {
 	case ctx.Err() != nil:
 		return nil, ctx.Err()
 	case answer.text(0) == "rejected":
-		return t.link.refusalIn(answer), nil
+		return refusalIn(answer), nil
 	case answer == nil && wasOpen && !c.mayGoUnguarded(t):
 		return &refusal{t.localRejection("unconfirmed", notGranted), now(), inUsedLine}, nil
 	}
@@ -109,14 +109,11 @@ func (c *waitingCall) mayGoUnguarded(t *tally) bool {
 	return isGone && t.link.open.Err() == nil && !c.queue.isAheadOf(c)
 }
 
-func (l *link) refusalIn(answer fields) *refusal {
-	switch rejection := answer.rejection(2); {
-	case rejection.Code == "pool_wait":
+func refusalIn(answer fields) *refusal {
+	rejection := answer.rejection(2)
+	if rejection.Code == "pool_wait" {
 		rejection.Code = "pool_full"
 		return &refusal{&rejection, now(), inPoolLine}
-	case l.revision.Load() < waitRevision: // Such an agent has counted the attempt.
-		return &refusal{&rejection, now(), inNoLine}
-	default:
-		return &refusal{&rejection, now(), inWaitingLine}
 	}
+	return &refusal{&rejection, now(), inWaitingLine}
 }

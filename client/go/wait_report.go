@@ -6,8 +6,6 @@ import (
 	"time"
 )
 
-const waitRevision = 4 // The first with `waiting`.
-
 // waitReport is the state of one queue's `waiting` lines.
 type waitReport struct {
 	wait                  time.Duration
@@ -32,7 +30,7 @@ func (t *tally) eachQueue(visit func(*waitQueue)) {
 func (q *waitQueue) listIfDue() {
 	r, l := &q.report, q.tally.link
 	isDue := r.rejected > 0 || r.calls != q.calls || (r.hasArrivals || r.calls > 0) && now()-r.sent >= reportInterval
-	if isDue && !r.isListed && l.revision.Load() >= waitRevision {
+	if isDue && !r.isListed && l.isConnected.Load() {
 		r.isListed, q.pool.listedQueues = true, append(q.pool.listedQueues, q)
 		signal(l.due)
 	}
@@ -44,7 +42,7 @@ func (l *link) drainWaitReports(batch []byte) []byte {
 	defer l.pool.mutex.Unlock()
 	for _, q := range l.pool.listedQueues {
 		r := &q.report
-		if r.isListed = false; l.revision.Load() >= waitRevision {
+		if r.isListed = false; l.isConnected.Load() {
 			batch = fmt.Appendf(batch, "waiting\t%s\t%s\t%d\t%d\n", q.tally.name, wireWait(r.wait), q.calls,
 				min(r.rejected, math.MaxUint32))
 			*r = waitReport{wait: r.wait, sent: now(), calls: q.calls}

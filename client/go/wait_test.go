@@ -16,8 +16,8 @@ import (
 )
 
 var (
-	oneSlot    = testkit.Policy{Revision: 4, Permits: true, Slots: 1}
-	forcedOpen = testkit.Policy{Revision: 4, State: "forced_open"}
+	oneSlot    = testkit.Policy{Permits: true, Slots: 1}
+	forcedOpen = testkit.Policy{State: "forced_open"}
 )
 
 func startCall(ctx context.Context, service *breakerd.Service, work func()) <-chan error {
@@ -86,12 +86,12 @@ func TestExpiredWaitIsOneRejection(t *testing.T) {
 	}
 }
 
-func TestWaitWithOlderAgent(t *testing.T) {
-	agent, client := testkit.Connect(t, testkit.Policy{Revision: 3, Holds: true})
+func TestExpiredWaitHidesPoolWait(t *testing.T) {
+	agent, client := testkit.Connect(t, testkit.Policy{Holds: true})
 	err := <-startCall(context.Background(), client.Service("pay").WithWait(20*time.Millisecond), t.Fail)
 	var rejected *breakerd.RejectedError
-	if client.Flush(); !errors.As(err, &rejected) || rejected.Code != "pool_full" || agent.Numbers("waiting", 3) != nil {
-		t.Error(err, agent.Numbers("waiting", 3))
+	if client.Flush(); !errors.As(err, &rejected) || rejected.Code != "pool_full" || slices.Max(append(agent.Numbers("waiting", 4), 0)) > 0 {
+		t.Error(err, agent.Numbers("waiting", 4))
 	}
 }
 
@@ -169,26 +169,21 @@ func TestInnerWaiterGetsTheOuterSlot(t *testing.T) {
 }
 
 func TestOuterSlotIsHeldLentAndReleasedInOrder(t *testing.T) {
-	for revision, want := range map[int]string{
-		4: "acquire report acquire report",
-		5: "acquire hold report borrow report release",
-	} {
-		agent, client := testkit.Connect(t, testkit.Policy{Revision: revision, Permits: true})
-		_, _ = breakerd.Do(context.Background(), client.Service("pay"), func(ctx context.Context) (any, error) {
-			return nil, fail(ctx, client.Service("pay/a"), nil)
-		})
-		client.Flush()
-		var verbs []string
-		for _, line := range agent.Lines("acquire", "hold", "report", "release") {
-			if line[0] == "acquire" && len(line) > 5 && line[5] == "permit" {
-				verbs = append(verbs, "borrow")
-			} else {
-				verbs = append(verbs, line[0])
-			}
+	agent, client := testkit.Connect(t, testkit.Policy{Permits: true})
+	_, _ = breakerd.Do(context.Background(), client.Service("pay"), func(ctx context.Context) (any, error) {
+		return nil, fail(ctx, client.Service("pay/a"), nil)
+	})
+	client.Flush()
+	var verbs []string
+	for _, line := range agent.Lines("acquire", "hold", "report", "release") {
+		if line[0] == "acquire" && len(line) > 5 && line[5] == "permit" {
+			verbs = append(verbs, "borrow")
+		} else {
+			verbs = append(verbs, line[0])
 		}
-		if strings.Join(verbs, " ") != want {
-			t.Error(revision, verbs)
-		}
+	}
+	if strings.Join(verbs, " ") != "acquire hold report borrow report release" {
+		t.Error(verbs)
 	}
 }
 

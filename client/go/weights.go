@@ -8,8 +8,6 @@ import (
 )
 
 const (
-	weightsRevision = 5 // The first with `choosing`, `chosen` and `overdue`.
-	testsRevision   = 7 // The first with `lookup`, `testing` and `out`.
 	weightsRenewal  = 5 * time.Second
 	weightsLifetime = 50 * time.Second // The agent pushes changes for a minute.
 	weightsMax      = 100_000
@@ -31,10 +29,7 @@ type guidance struct {
 	isOut                bool // A balancer that makes tests uses it only for those, and as a last resort.
 }
 
-var (
-	withoutAgent   = &weights{isLocal: true}
-	withOlderAgent = &weights{isLocal: true, guardsAll: true}
-)
+var withoutAgent = &weights{isLocal: true}
 
 func (w *weights) of(name string) guidance {
 	g, isListed := w.instances[name]
@@ -51,8 +46,8 @@ type weightSource interface {
 	requestWeights(at time.Duration, offered int) bool
 	awaitWeights(ctx context.Context, offered int)
 	sendReports(isUrgent bool)
-	// knowsTests returns whether the agent takes `lookup` and `testing`. It needs no lock.
-	knowsTests() bool
+	// hasAgent returns whether an agent is connected that takes `lookup` and `testing`. It needs no lock.
+	hasAgent() bool
 }
 
 // subscription is a tally's request for weights. Changes need the link's mutex.
@@ -71,24 +66,17 @@ func (l *link) instancesOf(service *Service) *instanceTable {
 func (t *tally) requestWeights(at time.Duration, offered int) bool {
 	l, s := t.link, &t.subscription
 	isFresh := at-time.Duration(s.sent.Load()) < weightsRenewal && int64(offered) <= s.longest.Load()
-	if w := t.instances.weights.Load(); w != nil && isFresh || w == withOlderAgent || l.isLost.Load() {
+	if w := t.instances.weights.Load(); w != nil && isFresh || l.isLost.Load() {
 		return true
 	}
 	l.mutex.Lock()
 	defer l.mutex.Unlock()
-	if l.revision.Load() >= weightsRevision {
-		t.renewWeights(at, int64(offered))
-	} else if l.linesReceived.Load() > 0 && !l.isLost.Load() {
-		t.instances.follow(withOlderAgent)
-	}
+	t.renewWeights(at, int64(offered))
 	return t.instances.weights.Load() != nil || l.problem != ""
 }
 
 func (t *tally) awaitWeights(ctx context.Context, offered int) {
 	l := t.link
-	if l.revision.Load() < weightsRevision {
-		l.ask(ctx, nil, "sync\n") // A new connection has not shown its revision yet.
-	}
 	if t.requestWeights(now(), offered) || l.ask(ctx, nil, "sync\n") == nil {
 		return
 	}
@@ -105,8 +93,8 @@ func (t *tally) sendReports(isUrgent bool) {
 	}
 }
 
-func (t *tally) knowsTests() bool {
-	return t.link.revision.Load() >= testsRevision
+func (t *tally) hasAgent() bool {
+	return t.link.isConnected.Load()
 }
 
 // renewWeights needs the link's mutex, as do the methods below.
@@ -163,7 +151,7 @@ func (t *tally) receiveWeights(line fields) {
 	s.incoming, s.toTest = nil, nil
 }
 
-// loseWeights also discards the unsent reports, which the next agent may not understand.
+// loseWeights also discards the unsent reports.
 func (t *tally) loseWeights() {
 	t.subscription.sent.Store(0)
 	t.subscription.incoming, t.subscription.toTest = nil, nil

@@ -124,7 +124,7 @@ func TestPolicyFollowsResolverAndHealthChecks(t *testing.T) {
 func TestServerThatIsOutKeepsItsWeight(t *testing.T) {
 	a, b := startReplica(t), startReplica(t)
 	weights := fmt.Sprintf("out %[1]s %[2]s\ntest %[1]s %[2]s\n%[3]s", service, a.address, equalWeights)
-	agent, client := testkit.Connect(t, testkit.Policy{Revision: 7, Weights: weights})
+	agent, client := testkit.Connect(t, testkit.Policy{Weights: weights})
 	stub, _ := balanced(t, client, "", a, b)
 	awaitAnswerers(t, stub, a, b)
 	if client.Flush(); len(agent.Lines("testing")) > 0 {
@@ -135,7 +135,7 @@ func TestServerThatIsOutKeepsItsWeight(t *testing.T) {
 func TestForcedOpenServerIsNeverCalled(t *testing.T) {
 	a, b := startReplica(t), startReplica(t)
 	agent, client := testkit.Connect(t, testkit.Policy{
-		Revision: 5, Weights: fmt.Sprintf("weight %s %s 0 0 1\n%s", service, a.address, equalWeights), ForcedOpen: []string{service + "/" + a.address},
+		Weights: fmt.Sprintf("weight %s %s 0 0 1\n%s", service, a.address, equalWeights), ForcedOpen: []string{service + "/" + a.address},
 	})
 	stub, _ := balanced(t, client, "", a)
 	_, unary := stub.Check(t.Context(), &health.HealthCheckRequest{})
@@ -156,7 +156,7 @@ func TestForcedOpenServerIsNeverCalled(t *testing.T) {
 
 func TestRetryGoesElsewhereAndCountsOnce(t *testing.T) {
 	a, b := startReplica(t), startReplica(t)
-	agent, client := testkit.Connect(t, testkit.Policy{Revision: 5, Weights: equalWeights})
+	agent, client := testkit.Connect(t, testkit.Policy{Weights: equalWeights})
 	stub, _ := balanced(t, client, `, "methodConfig": [{"name": [{}], "retryPolicy": {"maxAttempts": 2, "initialBackoff": "0.001s",
 		"maxBackoff": "0.001s", "backoffMultiplier": 1, "retryableStatusCodes": ["UNAVAILABLE"]}}]`, a, b)
 	awaitAnswerers(t, stub, a, b)
@@ -181,7 +181,7 @@ func TestRetryGoesElsewhereAndCountsOnce(t *testing.T) {
 
 func TestOpenStreamsAreNeitherInFlightNorOverdue(t *testing.T) {
 	a, b := startReplica(t), startReplica(t)
-	agent, client := testkit.Connect(t, testkit.Policy{Revision: 5, Weights: equalWeights})
+	agent, client := testkit.Connect(t, testkit.Policy{Weights: equalWeights})
 	stub, names := balanced(t, client, "", a)
 	testkit.Must(stub.Watch(t.Context(), &health.HealthCheckRequest{Service: "quiet"}))
 	for range 12 { // After ten, a stream is expected to respond promptly.
@@ -200,7 +200,7 @@ func TestOpenStreamsAreNeitherInFlightNorOverdue(t *testing.T) {
 }
 
 func TestOtherPoliciesOfferNoInstances(t *testing.T) {
-	agent, client := testkit.Connect(t, testkit.Policy{Revision: 5})
+	agent, client := testkit.Connect(t, testkit.Policy{})
 	answerer(t, dial(t, client))
 	if client.Flush(); len(agent.Lines("choosing", "chosen")) > 0 {
 		t.Error(agent.Lines("choosing", "chosen"))

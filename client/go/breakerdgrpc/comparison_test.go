@@ -139,7 +139,7 @@ func TestInterceptorsChangeNothing(t *testing.T) {
 }
 
 func TestIgnoredStatusHasItsKind(t *testing.T) {
-	agent, client := testkit.Connect(t, testkit.Policy{Revision: 5})
+	agent, client := testkit.Connect(t, testkit.Policy{})
 	c := newCaller(t, client)
 	c.invoke("Missing", "")
 	c.finish(c.open("Missing", &grpc.StreamDesc{ServerStreams: true}, "a"))

@@ -34,7 +34,7 @@ func (s callingServer) Watch(request *health.HealthCheckRequest, stream health.H
 }
 
 func TestEachServedCallIsOneRequest(t *testing.T) {
-	agent, client := testkit.Connect(t, testkit.Policy{Revision: 5, Permits: true})
+	agent, client := testkit.Connect(t, testkit.Policy{Permits: true})
 	listener := testkit.Must(net.Listen("tcp", "127.0.0.1:0"))
 	grpcServer := grpc.NewServer(breakerdgrpc.Interceptors{Client: client}.ServerOptions()...)
 	health.RegisterHealthServer(grpcServer, callingServer{service: client.Service("pay")})
@@ -59,7 +59,7 @@ type idleStream struct{ grpc.ServerStream }
 func (idleStream) Context() context.Context { return context.Background() }
 
 func TestAServerNamesTheServicesThatItHandles(t *testing.T) {
-	agent, client := testkit.Connect(t, testkit.Policy{Revision: 5})
+	agent, client := testkit.Connect(t, testkit.Policy{})
 	for _, call := range []struct {
 		method string
 		server any // Nil in a handler of unknown services.

@@ -22,10 +22,9 @@ async function together(length, call) {
   return results.sort().join("");
 }
 
-const withFetch = (protocol) => (context, pods, options) =>
-  startPods(context, protocol, pods, { revision: 7, ...options });
+const withFetch = (protocol) => (context, pods, options) => startPods(context, protocol, pods, options);
 const withAgent = (protocol, pool) => (context, pods, options) =>
-  startSite(context, { protocol, pods, pool, revision: 7, ...options });
+  startSite(context, { protocol, pods, pool, ...options });
 const ADAPTERS = {
   fetch: withFetch("http"),
   "fetch with HTTP/2": withFetch("h2"),
@@ -134,17 +133,6 @@ for (const [adapter, start] of Object.entries(ADAPTERS)) {
     await site.agent.pay.choose(["a"], () => site.get());
     assert.deepEqual([await site.lines("lookup"), await site.lines("testing")], [[], []]);
   });
-
-  check(
-    "an older agent hears of no test or lookup",
-    2,
-    async (site) => {
-      await site.weigh([1, 1e-6], { tests: [1] });
-      assert.match(await repeat(12, site.get), /1/);
-      assert.deepEqual([await site.lines("lookup"), await site.lines("testing")], [[], []]);
-    },
-    { revision: 6 },
-  );
 }
 
 for (const limit of ["maxSockets", "maxTotalSockets"])

@@ -17,7 +17,7 @@ const slow = (response) => setTimeout(answer(200, "slow"), 80, response);
 
 /** `script` gives the next requests their answers, and returns the list of those that arrive. */
 async function start(context, protocol, pods, options) {
-  const site = await startPods(context, protocol, pods, { revision: 6, ...options });
+  const site = await startPods(context, protocol, pods, options);
   site.fetch = site.guard({ repeatable: true, ...(protocol !== "http" && { balance: { tls: { ...TLS } } }) });
   site.script = (...answers) => {
     const seen = [];

@@ -35,7 +35,7 @@ const SERVERS = {
 
 /** Starts pods on 127.0.0.1 and the following addresses. Each answers with its index, unless `handle` is replaced. */
 export async function startPods(context, protocol, count, agentOptions) {
-  const agent = await startAgent(context, { revision: 5, ...agentOptions });
+  const agent = await startAgent(context, agentOptions);
   const site = { agent, port: 0, pods: [], sockets: [], answer: [] };
   site.handle = (request, response, index) =>
     response.writeHead(Number(request.url.slice(1)) || site.pods[index].status).end(String(index));

@@ -18,7 +18,7 @@ const described = { fallback: ({ code, message }) => code ?? message };
 
 /** Starts an agent whose lines have spaces for tabs. It rejects the names in `open`. */
 async function withWeights(context, weights, options) {
-  const agent = await startAgent(context, { revision: 5, ...options });
+  const agent = await startAgent(context, options);
   const { client, verbs, received, send } = agent;
   const [{ acquire }, open] = [verbs, []];
   verbs.choosing = () => send(weights.replaceAll(" ", "\t"));
@@ -89,7 +89,7 @@ for (const [kind, weight, options] of [
   ["a guarded", "weight pay a 1000 1 1\n", {}],
 ])
   test(`${kind} call tests an instance that is out, at most every 5 s`, async (context) => {
-    const { pay, lines } = await withWeights(context, `${weight}out pay a\ntest pay a\n${EQUAL}`, { revision: 7 });
+    const { pay, lines } = await withWeights(context, `${weight}out pay a\ntest pay a\n${EQUAL}`);
     const advance = stopClock(context);
     const together = async () =>
       (await Promise.all([1, 2, 3].map(() => pay.choose(BOTH, echo, options)))).sort().join("");
@@ -102,7 +102,7 @@ for (const [kind, weight, options] of [
   });
 
 test("ordered lists, retries, rejected calls and suspect instances cause no test call", async (context) => {
-  const { client, pay, open, push, lines } = await withWeights(context, `test pay a\n${EQUAL}`, { revision: 7 });
+  const { client, pay, open, push, lines } = await withWeights(context, `test pay a\n${EQUAL}`);
   const ask = (more = "") => (push(`${more}out pay a\ntest pay a\n${EQUAL}`), client.flush());
   await repeat(20, () => pay.choose(BOTH, echo));
   await ask();
@@ -180,19 +180,17 @@ test("a hanging call is overdue once, and repels others", async (context) => {
   assert.deepEqual(await lines(/^overdue pay a.*|^chosen pay a . ./), ["overdue pay a 1", "chosen pay a 1 1"]);
 });
 
-test("a guarded instance that rejects is skipped silently, also with an older agent", async (context) => {
-  for (const revision of [4, 5]) {
-    const { client, pay, open, lines } = await withWeights(context, "weights pay 1 0 0", { revision });
-    const events = [];
-    client.listen(({ service }) => events.push(service));
-    open.push("pay/a");
-    assert.equal(await pay.chooseInOrder(BOTH, echo), "b");
-    assert.equal(await client.service("pay", { waitMs: Infinity }).chooseInOrder(BOTH, echo), "b");
-    open.push("pay/b");
-    assert.equal(await pay.choose(BOTH, echo, described), "failure_rate");
-    assert.deepEqual(events, ["pay"]);
-    assert.equal((await lines(/^cho/)).length > 0, revision === 5);
-  }
+test("a guarded instance that rejects is skipped silently", async (context) => {
+  const { client, pay, open, lines } = await withWeights(context, "weights pay 1 0 0");
+  const events = [];
+  client.listen(({ service }) => events.push(service));
+  open.push("pay/a");
+  assert.equal(await pay.chooseInOrder(BOTH, echo), "b");
+  assert.equal(await client.service("pay", { waitMs: Infinity }).chooseInOrder(BOTH, echo), "b");
+  open.push("pay/b");
+  assert.equal(await pay.choose(BOTH, echo, described), "failure_rate");
+  assert.deepEqual(events, ["pay"]);
+  assert.ok((await lines(/^cho/)).length > 0);
 });
 
 test("a waiting call takes any instance that returns", async (context) => {

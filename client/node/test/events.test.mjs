@@ -66,7 +66,7 @@ test("an idle open service is followed, and turns half-open without the agent", 
   client.listen(({ to }) => states.push(to));
   context.mock.method(performance, "now", () => later);
   verbs.watch = context.mock.fn();
-  send("decision\tpay\tf\t0\t\t0\tnone\t0\tpay\topen\tfailures\town\t\tdown\nforget\tpay\nheartbeat\t1");
+  send("decision\tpay\tf\t0\t\t0\tnone\t0\tpay\topen\tfailures\town\t\tdown\nforget\tpay\nheartbeat\t8");
   await until(() => verbs.watch.mock.callCount() > 0);
   kill();
   await until(() => states.length > 1);

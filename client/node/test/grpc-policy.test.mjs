@@ -46,7 +46,7 @@ async function start(context, client, methodConfig) {
 
 /** Starts an agent that gives the weight zero to the addresses in `excluded`. */
 async function withWeights(context, slowMs = 0) {
-  const agent = await startAgent(context, { revision: 5 });
+  const agent = await startAgent(context);
   const excluded = [];
   agent.verbs.choosing = () => {
     for (const address of excluded) agent.send(`weight\tpay\t${address}\t0\t1\t1`);
@@ -72,7 +72,7 @@ test("calls follow the weights from the first one, and count for their replica",
 });
 
 test("a replica that is out keeps its weight, and is not tested", async (context) => {
-  const agent = await startAgent(context, { revision: 7 });
+  const agent = await startAgent(context);
   const { guarded, addresses, connectAll } = await start(context, agent.client);
   await connectAll();
   const [out] = addresses;

@@ -199,7 +199,7 @@ test("a silent stream is in flight only if its method usually responds", async (
 });
 
 test("calls wait for a permit until their deadline or cancellation", async (context) => {
-  const agent = await startAgent(context, { permits: "required", revision: 5 });
+  const agent = await startAgent(context, { permits: "required" });
   const { guarded, calls } = await start(context, agent.client, { waitMs: 60_000 });
   const allow = refuse(agent);
   const parentUntil = (deadline) => Object.assign(new EventEmitter(), { getDeadline: () => deadline });
@@ -218,7 +218,7 @@ test("calls wait for a permit until their deadline or cancellation", async (cont
 });
 
 test("a deadline after a wait is no timeout of the service", async (context) => {
-  const agent = await startAgent(context, { permits: "required", revision: 5, waitMs: 60_000 });
+  const agent = await startAgent(context, { permits: "required", waitMs: 60_000 });
   const { guarded } = await start(context, agent.client);
   const allow = refuse(agent);
   const running = guarded("unary", "quiet", { deadline: Date.now() + 1500 });
@@ -304,7 +304,7 @@ for (const [mode, options] of Object.entries(MODES)) {
 }
 
 test("a server names its services, and gives each call a scope until it ends", async (context) => {
-  const { client, received } = await startAgent(context, { permits: "required", revision: 5 });
+  const { client, received } = await startAgent(context, { permits: "required" });
   const { guarded } = await start(context, client);
   let afterwards;
   const handle = (call, answer = () => call.end()) => {

@@ -11,7 +11,7 @@ import { startAgent, until } from "./support.mjs";
 
 /** Starts a client that rejects no call to `pay` during a test. `running` has the functions that end its calls. */
 async function startPool(context, workers) {
-  const { client, send } = await startAgent(context, { workers, revision: 2 });
+  const { client, send } = await startAgent(context, { workers });
   send("limits\tpay\tenforce\t0\t3000\t60000000\t0");
   await client.flush();
   const running = [];

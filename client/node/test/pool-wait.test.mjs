@@ -8,7 +8,7 @@ import { guardFetch, guardRoute } from "breakerd";
 import { noTimerIsLeft, serve, startAgent, until } from "./support.mjs";
 
 async function startHolding(context, retryMicros = "") {
-  const agent = await startAgent(context, { permits: "required", timeoutMs: 60_000, revision: 2 });
+  const agent = await startAgent(context, { permits: "required", timeoutMs: 60_000 });
   const [{ acquire }, questions] = [agent.verbs, []];
   agent.verbs.acquire = (sampled) => {
     questions.push(sampled);

@@ -10,7 +10,7 @@ import { noTimerIsLeft, startAgent, until } from "./support.mjs";
 
 /** Starts a client with four workers, of which `pay` gets three. `running` has the functions that end its calls. */
 async function startPool(context, options) {
-  const agent = await startAgent(context, { workers: 4, revision: 2, ...options });
+  const agent = await startAgent(context, { workers: 4, ...options });
   const running = [];
   const hold = (options) => agent.pay.guard(() => new Promise((end) => running.push(end)), options);
   return { ...agent, running, hold, pool: agent.client.agent.pool };
@@ -45,12 +45,6 @@ test("the pool follows the last limits, and reports its rejections", async (cont
   assert.deepEqual([running.length, pool.total], [6, 6]);
 });
 
-test("an older agent turns the rule off", async (context) => {
-  const { hold, running } = await startPool(context, { revision: 1 });
-  for (let call = 0; call < 5; call++) hold();
-  assert.equal(running.length, 5);
-});
-
 test("the pool's queue allows cancelling, alternates names and releases a settled fan-out", async (context) => {
   const { client, send, pool } = await startPool(context, { workers: 16 });
   send("limits\tpay\tenforce\t0\t3000\t60000000\t0");
@@ -77,12 +71,7 @@ test("the pool's queue allows cancelling, alternates names and releases a settle
 });
 
 test("a new service awaits, adopts and reports the agent's first limits", async (context) => {
-  for (const [line, learned] of [
-    ["limits new off 0 50 2000 7", "50,2000,7"],
-    ["limits new off 0", "0,0,0"],
-    ["heartbeat 1"],
-    [],
-  ]) {
+  for (const [line, learned] of [["limits new off 0 50 2000 7", "50,2000,7"], ["limits new off 0", "0,0,0"], []]) {
     const { client, pool, verbs } = await startPool(context);
     for (let call = 0; call < 4; call++) client.service("new").guard(() => new Promise(() => {}));
     assert.equal(pool.waiting, 1);

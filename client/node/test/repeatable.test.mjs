@@ -42,7 +42,7 @@ async function teach(context, service) {
 
 /** Starts an agent whose lines have spaces for tabs. */
 async function start(context, { weights = "weights pay 0 0 0", isTaught, ...options } = {}) {
-  const agent = await startAgent(context, { revision: 6, ...options });
+  const agent = await startAgent(context, options);
   const push = (lines) => (agent.send(lines.replaceAll(" ", "\t")), agent.client.flush());
   agent.verbs.choosing = () => push(weights);
   if (isTaught) await teach(context, agent.pay).then(() => agent.reports(10));
@@ -268,9 +268,7 @@ test("a second attempt does not wait for a full pool", async (context) => {
   assert.deepEqual([await call([() => sleep(50, "a"), echo]), await call([refuse, echo])], ["a", "b"]);
 });
 
-test("an older agent gets no report, and without one a frozen instance is left", async (context) => {
-  const older = await start(context, { revision: 5 });
-  assert.deepEqual([await older.call([refuse, echo]), await older.repeats()], ["b", []]);
+test("without an agent, a frozen instance is left", async (context) => {
   const [{ pay, call }, frozen] = [await start(context, { isAway: true, localBreaker: true }), context.mock.fn(hang)];
   await teach(context, pay);
   for (let request = 0; request < 8; request++) assert.equal(await call([frozen, echo]), "b");

@@ -17,8 +17,8 @@ const succeed = () => true;
 const isAllowed = (service) => service.guard(succeed, { fallback: () => false });
 
 /** `pay` allows only calls that continue a request. The names below it allow all, so `begin` succeeds. */
-async function startRecovery(context, revision = 5) {
-  const agent = await startAgent(context, { revision });
+async function startRecovery(context) {
+  const agent = await startAgent(context);
   const asked = [];
   agent.verbs.acquire = (sampled, wait, lifted, ticket, levels, ago) => {
     asked.push({ sampled, levels, ago });
@@ -98,11 +98,6 @@ test("an inner scope joins, and work that outlives its request leaves", async (c
   assert.equal(await later(), false);
   const [detached] = withRequest(() => [begin().then(() => isAllowed(pay))]);
   assert.equal(await detached, false);
-});
-
-test("an older agent is sent no progress", async (context) => {
-  const { pay, begin } = await startRecovery(context, 4);
-  assert.equal(await withRequest(() => begin().then(() => isAllowed(pay))), false);
 });
 
 test("a continuing call does not queue behind new requests", async (context) => {

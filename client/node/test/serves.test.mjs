@@ -8,7 +8,7 @@ import { startAgent, until } from "./support.mjs";
 const served = ({ received }) => received.filter((line) => line.startsWith("serves\t")).map((line) => line.slice(7));
 
 test("each connection gets the first 64 valid names once", async (context) => {
-  const agent = await startAgent(context, { revision: 5 });
+  const agent = await startAgent(context);
   const names = Array.from({ length: 64 }, (_, index) => `shop.S${index}`);
   for (const name of ["", "a\nsync", "shop.S0", ...names, "shop.Late"]) agent.client.serves(name);
   await agent.client.flush();
@@ -16,11 +16,4 @@ test("each connection gets the first 64 valid names once", async (context) => {
   agent.disconnect();
   await until(() => served(agent).length >= 128);
   assert.deepEqual(served(agent), [...names, ...names]);
-});
-
-test("an older agent gets none", async (context) => {
-  const agent = await startAgent(context, { revision: 4 });
-  agent.client.serves("shop.Orders");
-  assert.ok(await agent.client.flush());
-  assert.deepEqual(served(agent), []);
 });

@@ -189,7 +189,7 @@ test("the retry hint counts down, and the first call after it asks the agent", a
 });
 
 test("an ignored status reaches the agent, unless the application chose to ignore it", async (context) => {
-  const { pay, reports } = await startAgent(context, { revision: 5 });
+  const { pay, reports } = await startAgent(context);
   await pay.guard(() => pay.guard(() => new Response(null, { status: 402 })).then(() => "parsed"));
   await assert.rejects(pay.guard(() => Promise.reject({ code: 9, metadata: {} })));
   await assert.rejects(pay.guard(() => Promise.reject({ status: 402 }), { classify: () => ({ result: "ignored" }) }));

@@ -9,7 +9,7 @@ import { startAgent, until } from "./support.mjs";
 
 /** Returns a service whose agent has left `max_concurrent: 1` behind. */
 async function withOneSlot(context, waitMs) {
-  const { client, pay, send, kill } = await startAgent(context, { revision: 5, waitMs });
+  const { client, pay, send, kill } = await startAgent(context, { waitMs });
   send("limits\tpay\toff\t1");
   await client.flush();
   kill();
@@ -19,24 +19,19 @@ async function withOneSlot(context, waitMs) {
   return pay;
 }
 
-test("the slot is held, lent and released in order, except with an older agent", async (context) => {
-  for (const [revision, expected] of [
-    [4, "acquire,report,acquire,report"],
-    [5, "acquire,hold,report,borrow,report,release"],
-  ]) {
-    const { client, pay, verbs } = await startAgent(context, { revision, permits: "required" });
-    const lines = [];
-    for (const verb of ["acquire", "hold", "report", "release"]) {
-      const answer = verbs[verb];
-      verbs[verb] = (...fields) => {
-        lines.push(fields[3] === "p" ? "borrow" : verb);
-        answer?.(...fields);
-      };
-    }
-    await pay.guard(() => client.service("pay/a").guard(() => {}));
-    await client.flush();
-    assert.equal(lines.join(), expected);
+test("the slot is held, lent and released in order", async (context) => {
+  const { client, pay, verbs } = await startAgent(context, { permits: "required" });
+  const lines = [];
+  for (const verb of ["acquire", "hold", "report", "release"]) {
+    const answer = verbs[verb];
+    verbs[verb] = (...fields) => {
+      lines.push(fields[3] === "p" ? "borrow" : verb);
+      answer?.(...fields);
+    };
   }
+  await pay.guard(() => client.service("pay/a").guard(() => {}));
+  await client.flush();
+  assert.equal(lines.join(), "acquire,hold,report,borrow,report,release");
 });
 
 test("after a failed inner call, only the rollback gets the slot", async (context) => {

@@ -45,11 +45,11 @@ export const MODES = { "by a decision": {}, "by a permit with a timeout": { perm
 /** Starts an agent that allows all calls to `pay`, and a client that has its decision. */
 export async function startAgent(
   context,
-  { permits = "none", timeoutMs = 0, mayRetry = 1, isAway = false, localBreaker, workers, revision, waitMs } = {},
+  { permits = "none", timeoutMs = 0, mayRetry = 1, isAway = false, localBreaker, workers, waitMs } = {},
 ) {
   const folder = mkdtempSync(`${tmpdir()}/breakerd-`);
   const terms = `1000000\t${timeoutMs * 1000}\t${mayRetry}`;
-  const heartbeat = revision ? `heartbeat\t${revision}` : "heartbeat";
+  const heartbeat = "heartbeat\t8";
   const forced = "pay\tforced_open\toverride\toperator\t\tforced";
   const [reports, warnings, received] = [[], [], []];
   let [held, inFlight, isForced, send, connection] = [0, 0, false, undefined, undefined];
@@ -98,6 +98,7 @@ export async function startAgent(
   });
   const agent = {
     client,
+    socket: `${folder}/agent`,
     pay: client.service("pay"),
     warnings,
     received,

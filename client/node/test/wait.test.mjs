@@ -11,7 +11,7 @@ import { noTimerIsLeft, serve, startAgent, until } from "./support.mjs";
 
 /** Starts an agent that grants `state.slots` permits at a time. */
 async function startLimited(context, { code = "max_concurrent", ...options } = {}) {
-  const agent = await startAgent(context, { permits: "required", revision: 4, waitMs: Infinity, ...options });
+  const agent = await startAgent(context, { permits: "required", waitMs: Infinity, ...options });
   const { acquire, report, used } = agent.verbs;
   const state = { slots: 0, attempts: [], calls: undefined, rejected: { waiting: 0, pool: 0, used: 0 } };
   Object.assign(agent.verbs, {
@@ -61,11 +61,10 @@ test("waiters keep their order and context, and only the first asks", async (con
   await noTimerIsLeft();
 });
 
-test("an expired wait is one rejection, also with an older agent", async (context) => {
+test("an expired wait is one rejection", async (context) => {
   for (const [options, code, counts] of [
     [{}, "max_concurrent", { waiting: 1 }],
-    [{ revision: 3 }, "max_concurrent", {}],
-    [{ revision: 3, code: "pool_wait" }, "pool_full", { pool: 1 }],
+    [{ code: "pool_wait" }, "pool_full", { pool: 1 }],
   ]) {
     const { client, pay, state } = await startLimited(context, { ...options, waitMs: 50 });
     const [events, began] = [[], performance.now()];
@@ -77,7 +76,7 @@ test("an expired wait is one rejection, also with an older agent", async (contex
       [error.code, events, state.rejected],
       [code, [error], { waiting: 0, pool: 0, used: 0, ...counts }],
     );
-    assert.equal(state.calls, options.revision ? undefined : 0);
+    assert.equal(state.calls, 0);
   }
 });
 
@@ -149,7 +148,7 @@ test("a caller's signal keeps its limit of listeners, and ours has none", async 
 
 /** Fills the share of `pay` in a pool of four workers or connections. `running` has the functions that end its calls. */
 async function startFull(context, { workers, pool }) {
-  const { client, send } = await startAgent(context, { revision: 4, workers });
+  const { client, send } = await startAgent(context, { workers });
   const [pay, running] = [client.service("pay", { pool }), []];
   send("limits\tpay\tenforce\t0\t3000\t60000000\t0");
   await client.flush();
@@ -177,7 +176,7 @@ for (const [name, sizes] of Object.entries({ worker: { workers: 4 }, connection:
 }
 
 test("closing still sends calls without waitMs that await a permit or weights", async (context) => {
-  const { client, pay } = await startAgent(context, { permits: "required", revision: 5 });
+  const { client, pay } = await startAgent(context, { permits: "required" });
   const calls = [pay.guard(() => "made"), pay.choose(["made"], (instance) => instance)];
   await client.close();
   assert.deepEqual(await Promise.all(calls), ["made", "made"]);
@@ -193,7 +192,7 @@ test("a connection that ends while the event loop is blocked lets no waiter thro
 });
 
 test("a waiter cuts the backoff of the connection short", async (context) => {
-  const { client, pay, send, kill, listen } = await startAgent(context, { revision: 4, waitMs: Infinity });
+  const { client, pay, send, kill, listen } = await startAgent(context, { waitMs: Infinity });
   send("limits\tpay\toff\t1");
   await client.flush();
   client.agent.connection.pauseMs = 3_600_000;

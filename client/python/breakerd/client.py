@@ -29,6 +29,7 @@ from .base.wire import (
     RULE,
     UNKNOWN_SERVICE,
     AgentFullError,
+    AgentTooOldError,
     Answer,
     NamespaceError,
     RefusedNameError,
@@ -214,6 +215,7 @@ class Client:
         self._not_before = self._attempted_at = 0.0
         self._unguarded_in_a_row = 0
         self._is_silent = False  # Whether the last connection ended because the agent stopped answering.
+        self._is_too_old = False  # Whether the last attempt to connect found such an agent.
         self._backlog = Backlog(_weakly(self._count))
         self._slots: dict[str, Slot] = {}
         self._states: States | None = None
@@ -380,7 +382,7 @@ class Client:
         if kind == REJECTED:
             if not attempt:
                 self._count(rejected=1)
-            elif session.knows_waits:
+            else:
                 attempt.refuser = "agent"
             if self._local and not rejected.is_drill:
                 self._local.note_agent_state(service.path, rejected.state)
@@ -564,7 +566,7 @@ class Client:
     def _continues_request(self, path: str) -> bool:
         """Returns whether only the agent may reject the call that is getting its permit."""
         call, session = acquiring.get(), self._session
-        return bool(call and session and session.knows_requests and call.progress(path))
+        return bool(call and session and session.is_connected and call.progress(path))
 
     def _expect_retries(self, path: str) -> None:
         forks.check()
@@ -616,7 +618,7 @@ class Client:
         try:
             return session, request(session)
         except ConnectionError as error:
-            if isinstance(error, AgentFullError | NamespaceError):
+            if isinstance(error, AgentFullError | AgentTooOldError | NamespaceError):
                 raise
             # If the agent exits while the connection is idle, only the next request notices.
             session = self._connected()
@@ -633,7 +635,7 @@ class Client:
         if not word and session.may_refuse():
             # The page cannot decide without a slot, so the wait lasts until the agent counts as lost.
             return self._deadline + PATIENCE
-        is_only_tracked = slot and word and purpose_of(slot.words, word) == TRACKING and word & SHARE
+        is_only_tracked = word and purpose_of(word) == TRACKING and word & SHARE
         follows_failures = (tally := service.placed) is not None and tally.is_checking
         return self._patience(session, is_attempt or follows_failures or service.has_shared_pool or not is_only_tracked)
 
@@ -641,7 +643,7 @@ class Client:
         """Rejects the call if the agent is only slow and its page requires a permit. Otherwise the call goes ahead."""
         slot = self._slots.get(service.path) if isinstance(trouble, TimeoutError) else None
         word = slot and slot.live_word()
-        if slot and word and (purpose_of(slot.words, word) not in (None, TRACKING) or not word & SHARE):
+        if word and (purpose_of(word) != TRACKING or not word & SHARE):
             if counts_rejection:
                 if tally := service.placed:
                     tally.count_refusal()
@@ -705,12 +707,15 @@ class Client:
             if self._session is not None and self._session.has_served:
                 self._attempts, self._not_before = 0, 0.0
             if self._session is not None:
-                self._is_silent = self._session.was_silent
+                self._is_silent, self._is_too_old = self._session.was_silent, self._session.was_too_old
             self._session = None
             # Waiting calls leave their queues unguarded until the agent is back.
             is_urgent = self._queues.has_calls() and monotonic() >= self._attempted_at + PAUSE_MIN
             if monotonic() < self._not_before and not is_urgent:
+                if self._is_too_old:
+                    raise AgentTooOldError
                 raise ConnectionError("the last attempt to connect failed; waiting to retry")
+            self._is_too_old = False
             # Back off until a connection works, with jitter so that processes do not reconnect together.
             pause = min(PAUSE_MIN * 2 ** min(self._attempts, DOUBLINGS_MAX), PAUSE_MAX)
             self._not_before = monotonic() + pause * random.SystemRandom().uniform(0.5, 1)
@@ -754,30 +759,37 @@ class Client:
 
     def _end_outage(self) -> None:
         self._unguarded_in_a_row = 0
-        _warned.discard(self._places[0][0])
+        _warned.pop(self._places[0][0], None)
 
     def _warn_of_outage(self, trouble: Exception) -> None:
-        """Warns once per outage: at once if an agent is expected, otherwise after several calls."""
+        """Warns once per outage: at once if an agent is expected, otherwise after several calls.
+
+        An agent that is too old gets its warning even if the outage has had one.
+        """
+        is_too_old = isinstance(trouble, AgentTooOldError)
         is_barred = isinstance(trouble, PermissionError)
         is_full = isinstance(trouble, AgentFullError)
         is_missed = is_full or isinstance(trouble, NamespaceError) or (self._is_named and isinstance(trouble, ConnectionError))
         place = self._places[0][0]
-        if place in _warned or not (is_barred or is_missed or self._unguarded_in_a_row >= UNGUARDED_MAX):
+        is_news = place not in _warned or (is_too_old and not _warned.get(place))
+        if not (is_news and (is_too_old or is_barred or is_missed or self._unguarded_in_a_row >= UNGUARDED_MAX)):
             return
-        _warned.add(place)
+        _warned[place] = is_too_old
         if not system.IS_LINUX:
             advice = "the agent needs Linux"
+        elif is_too_old:
+            advice = "upgrade it to 0.2.5 or later"
         elif is_barred:
             advice = "grant access with a group in `socket.owner`, or `socket.mode`, in the agent's configuration"
         elif is_full:
             advice = "use one client per process, and look for a program that leaks connections"
         elif isinstance(trouble, NamespaceError):
-            advice = "check the namespace, from the program or BREAKERD_NAMESPACE, and the agent's version"
+            advice = "check the namespace, from the program or BREAKERD_NAMESPACE"
         elif isinstance(trouble, TimeoutError):
             advice = "check the agent with `breakerctl status`"
         else:
             advice = "start `breakerd`, or set the socket path in BREAKERD_SOCKET or in the program"
-        why = trouble.__context__ if isinstance(trouble.__context__, ConnectionError) else trouble
+        why = trouble.__context__ if isinstance(trouble.__context__, ConnectionError) and not is_too_old else trouble
         effect = "local breakers decide calls" if self._local else "calls are allowed unguarded"
         _log.warning("the breakerd agent is unavailable, so %s: %s; %s", effect, why, advice)
 
@@ -787,10 +799,10 @@ def _unpickled(
     path: str | None,
     deadline: float,
     service_name: str | None,
-    namespace: str | None = None,
-    local_breaker: LocalBreaker | None = None,
-    workers: int | None = None,
-    wait: float | None = None,
+    namespace: str | None,
+    local_breaker: LocalBreaker | None,
+    workers: int | None,
+    wait: float | None,
 ) -> Client:
     return Client(
         path, deadline, service_name, namespace=namespace, local_breaker=local_breaker or False, workers=workers, wait=wait
@@ -857,7 +869,8 @@ def _forget_connections() -> None:
 _log = logging.getLogger("breakerd")
 _clients: weakref.WeakSet[Client] = weakref.WeakSet()
 _sessions: weakref.WeakSet[Session] = weakref.WeakSet()
-_warned: set[str] = set()  # The first socket path of each client that has warned of unguarded calls.
+# By the first socket path of each client that has warned of unguarded calls: whether the agent was too old.
+_warned: dict[str, bool] = {}
 _told_at_exit_by = [0]
 forks.in_child(_forget_connections)
 atexit.register(_close_all)

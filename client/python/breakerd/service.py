@@ -303,8 +303,7 @@ class Service:
         or comes from the entered object or that object's library.
 
         An HTTP response is classified by its status. An object is recognized as a response if it has `raise_for_status`,
-        `getcode` or `getheader`, or has `headers` and no `id`. A deprecated heuristic also recognizes classes whose names end
-        in `Response`, `Resp`, `Reply`, `Result` or `Answer`.
+        `getcode` or `getheader`, or has `headers` and no `id`.
 
         A rejected call runs `fallback` with the same arguments, or raises `Rejected`. An awaited call is cancelled at the
         policy's timeout. A synchronous call cannot be interrupted, so a late result is reported as a timeout. With
@@ -555,7 +554,7 @@ class Service:
         if self._account not in (None, account):
             self._mixed_until = monotonic_ns() + MIXED_MEMORY_NS
         self._account = account
-        self.has_shared_pool = bool(account.pool.size.group) and not self._client._accounts.is_agent_old
+        self.has_shared_pool = bool(account.pool.size.group)
         if account.pool.counts_requests or monotonic_ns() >= self._mixed_until:
             self._idle, self._counts_scopes = account.idle, account.pool.counts_scopes
         elif not isinstance(self._idle, RequestStack):
@@ -686,7 +685,7 @@ class Service:
     def permit_ended(self) -> None:
         """Notes the end of a call with a permit. After a probe, the next call asks the agent, to see the probe's effect."""
         tally = self.placed
-        if tally is not None and purpose_of(tally.words, tally.words[tally.index]) == PROBE:
+        if tally is not None and purpose_of(tally.words[tally.index]) == PROBE:
             self._has_ended_probe = True
 
     def is_recovering(self) -> bool:
@@ -811,7 +810,7 @@ class Service:
 
     def _ask_in_turn(self, tally: Tally, word: int, pick: int) -> Permit:
         """Asks the agent, unless it is for a probe that another call is asking for."""
-        if purpose_of(tally.words, word) != PROBE:
+        if purpose_of(word) != PROBE:
             return self._ask(pick)
         turn = self._probe_turn
         if not turn.acquire(blocking=False):

@@ -145,7 +145,6 @@ class _Transport:
     """Wraps a transport, or else those of a default client of each library, with the proxies from the environment."""
 
     _default_client: str
-    _balance = _repeatable = False  # An older pickle has neither.
 
     def __init__(
         self,

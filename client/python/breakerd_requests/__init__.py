@@ -98,8 +98,6 @@ class BreakerAdapter(HTTPAdapter):
     """An adapter that acquires a permit for each request. Other options are passed to `HTTPAdapter`."""
 
     __attrs__ = [*HTTPAdapter.__attrs__, "_client", "_key", "_wait", "_balance", "_repeatable"]  # noqa: RUF012 - the attributes that are pickled
-    _wait: float | None = None  # An older pickle has none.
-    _balance = _repeatable = False
     max_retries: Any = MaxRetries()
 
     def __init__(

@@ -1,14 +1,11 @@
 """Ordinary calls against one agent."""
 
-import asyncio
-import struct
 import threading
 import time
 from unittest import mock
 
 import breakerd
 from breakerd.call import page
-from breakerd.link import session, tallies
 
 from .stage import Stage, wait_for
 
@@ -151,23 +148,6 @@ class Calls(Stage):
             permit.success() if call % 5 else permit.failure("http_503")
         window = agent.counted("payments", first + 10_000)["window"]
         self.assertEqual((window["total"], window["failed"]), (first + 10_000, 2_000))
-
-    def test_an_older_agent_is_told_what_it_can_understand(self) -> None:
-        agent = self.agent()
-        hello = struct.pack("<4sHH", b"BRKD", 6, 6)
-        with mock.patch.object(session, "HELLO", hello), mock.patch.object(tallies, "WAITING_MIN", 0):
-            client = self.client(agent)
-            service = client.service("payments")
-            by_agent = service.acquire()
-            first = self.by_page(service)
-            by_page, waiting = service.acquire(), service.acquire()
-            for permit in (by_agent, by_page):
-                permit.failure(asyncio.CancelledError())
-            wait_for("the calls to be known", lambda: agent.service("payments")["in_flight"] == 1)
-            waiting.success()
-            self.assertEqual(agent.counted("payments", first + 1)["window"]["failed"], 0)
-        counters = client.counters
-        self.assertEqual((counters.connections, counters.reports_failed, counters.unguarded), (1, 0, 0))
 
     def test_exactly_the_share_goes(self) -> None:
         client = breakerd.Client("/nowhere")

@@ -3,7 +3,6 @@
 import asyncio
 import contextvars
 import os
-import struct
 import threading
 import time
 from contextlib import suppress
@@ -13,9 +12,7 @@ import anyio
 import tenacity
 
 import breakerd
-from breakerd.base import wire
 from breakerd.choose import instances, weights
-from breakerd.link import session
 from breakerd.outcome.results import SUCCESS
 from breakerd.pool import pool, reserve
 from breakerd.testing import FakeClient
@@ -94,7 +91,7 @@ class WithFake(Stage):
         self.assertIn("a", picks(self.pay.choose, 100))
 
 
-class WithAnyAgent(WaitStage):
+class WithAgent(WaitStage):
     def test_a_forced_open_instance_is_skipped_silently(self):
         self.start("")
         self.host.ask("force-open", "pay/a")
@@ -142,26 +139,15 @@ class WithAnyAgent(WaitStage):
         self.assertEqual((set(child), set(parent)), ({"b", "c"}, {"b", "c"}))
         self.assertNotEqual(child, parent)
 
-
-class WithOlderAgent(WithAnyAgent):
-    def setUp(self):
-        for module in (session, wire):
-            self.patch(mock.patch.object(module, "HELLO", struct.pack("<4sHH", wire.MAGIC, 6, 19)))
-
     def test_only_a_rejection_by_the_reserve_skips_an_instance(self):
         self.start("", workers=1)
+        self.patch(mock.patch.object(self.caller, "_weights", return_value=(weights.Weights({}, guards_all=True), None)))
         self.plain.choose_in_order(ALL, str)
         self.patch(mock.patch.object(breakerd.Service, "_acquire_at_once", return_value=None))
         for service in (self.plain, self.pay):
             for admission, chosen in ((time.monotonic_ns(), "a"), (reserve.REJECT, "b")):
                 with mock.patch.object(pool.Worker, "admit", side_effect=[admission, reserve.ALLOW]):
                     self.assertEqual(service.choose_in_order(ALL, str), chosen)
-
-    def test_the_process_judges_alone(self):
-        self.start("")
-        self.patch(mock.patch.object(instances, "TRIAL_INTERVAL", PATIENCE))
-        self.assertEqual(picks(self.plain.choose_in_order, 8, refuse), "aaaaabbb")
-        self.assertEqual(self.host.counted("pay/b", 3)["window"]["total"], 3)
 
 
 class WithWeights(WaitStage):

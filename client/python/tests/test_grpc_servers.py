@@ -73,19 +73,19 @@ class Servers(GrpcStage):
 
 
 class ServedNames(Stage):
-    def test_each_connection_to_a_recent_agent_gets_the_first_valid_names_once(self) -> None:
+    def test_each_connection_gets_the_first_valid_names_once(self) -> None:
         names = [f"shop.S{number}" for number in range(70)]
         with tempfile.TemporaryDirectory() as folder, socket.create_server(f"{folder}/a", family=socket.AF_UNIX) as listener:
             client = breakerd.Client(f"{folder}/a")
-            for version, expected in ((20, names[:64]), (20, names[:64]), (19, [])):
+            for _ in range(2):
                 client._not_before = 0
                 session = client._connected()
                 with listener.accept()[0] as line, line.makefile("rb") as stream:
-                    line.sendall(struct.pack("<4sHH", b"BRKD", version, 0))
+                    line.sendall(struct.pack("<4sHH", b"BRKD", 22, 0))
                     session.poll()
                     for name in ("", "no name", names[0], *names):
                         client.serves(name)
                     self.assertTrue(client.flush(PATIENCE))
                     client.close()
-                    frames = [struct.pack("<IBBB", len(name) + 3, 0xFD, 7, len(name)) + name.encode() for name in expected]
+                    frames = [struct.pack("<IBBB", len(name) + 3, 0xFD, 7, len(name)) + name.encode() for name in names[:64]]
                     self.assertEqual(stream.read()[8:], b"".join(frames))

@@ -1,9 +1,6 @@
 """Inner guards after a trip, and loops of instant failures."""
 
-import contextvars
 from unittest import mock
-
-import tenacity
 
 import breakerd
 from breakerd.link.session import Session
@@ -61,19 +58,6 @@ class Honouring(Stage):
                 first.success()
                 agent.ask("force-open", "database")
                 wait_for("a rejection", lambda service=service: not succeeds(service.call, work, False))
-
-    @mock.patch("breakerd.link.session.SLOTS_SINCE", 2**16)
-    def test_call_beyond_older_agents_limit_is_reported_without_retry(self):
-        agent = self.agent(COUNTING + ", max_concurrent: 1")
-        client, other = self.client(agent), self.client(agent)
-        service, failing = client.service("database"), mock.Mock(side_effect=ConnectionResetError)
-        with service.acquire():
-            succeeds(service.call, work, True)
-            wait_for("a flush", client.flush)
-            slot = contextvars.Context().run(other.service("database").acquire)
-            self.assertRaises(ConnectionResetError, tenacity.Retrying(retry=service.retries().retry), service.call, failing)
-            slot.cancel()
-        self.assertEqual((failing.call_count, agent.counted("database", 2)["window"]["failed"]), (1, 2))
 
 
 class TightLoop(Stage):

@@ -13,6 +13,7 @@ from contextlib import suppress
 
 import breakerd
 from breakerd.base import wire
+from breakerd.client import PAUSE_MIN
 from breakerd.link import session
 
 from .stage import DEADLINE, PATIENCE, ROOT, SLACK, Stage, wait_for
@@ -42,6 +43,38 @@ class Losses(Stage):
         self.by_page(service)
         self.assertEqual(client.counters.connections, 2)
 
+    def test_an_old_agent_is_logged_once_and_left_alone_until_it_is_upgraded(self) -> None:
+        agent, received = self.agent(), []
+        agent.kill()
+        os.unlink(agent.socket)
+        client = self.client(agent)
+        service = client.service("payments")
+
+        def refuse(listener: socket.socket) -> None:
+            with suppress(OSError):
+                while True:
+                    with listener.accept()[0] as line, line.makefile("rb") as stream:
+                        line.sendall(b"BRKD\x15\0\1\0")
+                        received.append(stream.read())
+
+        with self.assertLogs("breakerd", "WARNING") as logs:
+            self.assertFalse(service.acquire().guarded)
+            with socket.create_server(str(agent.socket), family=socket.AF_UNIX) as listener:
+                threading.Thread(target=refuse, args=(listener,), daemon=True).start()
+                began = time.monotonic()
+                while len(received) < 4 and time.monotonic() - began < PATIENCE:
+                    # Reading the state also connects, and logs nothing.
+                    self.assertEqual(service.state(), "unknown")
+                    with service.acquire() as permit:
+                        self.assertFalse(permit.guarded)
+                listener.shutdown(socket.SHUT_RDWR)
+        self.assertGreater(time.monotonic() - began, 3 * PAUSE_MIN)
+        self.assertEqual(received[:4], [wire.HELLO] * 4)
+        _, warning = logs.output
+        self.assertIn("calls are allowed unguarded: the agent is too old; upgrade it to 0.2.5 or later", warning)
+        agent.start()
+        wait_for("calls to be guarded again", lambda: service.acquire().guarded)
+
     def test_an_agent_that_was_started_anew_meanwhile_guards_the_next_call(self) -> None:
         agent = self.agent()
         service = self.asking_client(agent).service("payments")
@@ -60,7 +93,7 @@ class Losses(Stage):
         with suppress(BlockingIOError):
             while True:
                 ours.send(bytes(4096))
-        talk._version = 7
+        talk._is_greeted = True
         answers: list[wire.Answer] = []
         question = talk._send(b"", answers.append)
         answer = wire.pack("nn", question, wire.DONE)
@@ -73,7 +106,7 @@ class Losses(Stage):
         self.addCleanup(theirs.close)
         talk = session.Session(ours, lambda **_: None)
         self.addCleanup(talk.end)
-        talk._version = 7
+        talk._is_greeted = True
         talk.tell_at_once("payments")
         self.assertFalse(talk.is_over)
 
@@ -146,7 +179,7 @@ class Losses(Stage):
         self.assertEqual((window["total"], window["failed"]), (11, 1))
 
     def test_calls_continue_after_malformed_agent_answers(self) -> None:
-        welcome = b"BRKD\6\0\0\0"
+        welcome = b"BRKD\x16\0\0\0"
         answers = [
             b"",
             b"HTTP/1.1",

@@ -1,7 +1,6 @@
 """Choices among instances that are out, and what the agent hears of tests and lookups."""
 
 import socket
-import struct
 from unittest import mock
 
 from breakerd.base import wire
@@ -90,12 +89,6 @@ class WithAgent(WaitStage):
     def test_the_agent_accepts_lookups_and_tests(self):
         self.report()
         self.assertEqual(self.sent(), [wire.LOOKUP, wire.LOOKUP, wire.TESTING])
-
-    def test_an_older_agent_gets_neither(self):
-        for module in (session, wire):
-            self.patch(mock.patch.object(module, "HELLO", struct.pack("<4sHH", wire.MAGIC, 6, 21)))
-        self.report()
-        self.assertEqual(self.sent(), [])
 
     def test_a_lookup_waits_for_the_hello(self):
         line = socket.socket(socket.AF_UNIX)

@@ -2,7 +2,6 @@
 
 import asyncio
 import contextvars
-import struct
 import unittest
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
@@ -12,7 +11,6 @@ import httpx
 
 import breakerd
 from breakerd.base import wire
-from breakerd.link import session
 from breakerd.pool import progress
 from breakerd.testing import FakeClient
 from breakerd_httpx import guard
@@ -164,14 +162,6 @@ class WithAgent(WaitStage):
                 self.host.ask("reset", "pay")
                 self.assertEqual((self.pay.call(int), self.waiting()), (0, 1))
                 self.caller.close()
-
-    def test_a_scope_changes_nothing_with_an_older_agent(self) -> None:
-        for module in (session, wire):
-            self.patch(mock.patch.object(module, "HELLO", struct.pack("<4sHH", wire.MAGIC, 6, 19)))
-        self.trip()
-        with self.begun():
-            self.assertEqual(self.allowed(10), 0)
-        self.assertEqual(self.caller.counters.unguarded, 0)
 
 
 class Records(unittest.TestCase):

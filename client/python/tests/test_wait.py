@@ -7,7 +7,6 @@ import math
 import os
 import pickle
 import signal
-import struct
 import subprocess
 import sys
 import time
@@ -301,13 +300,6 @@ class Waiting(WaitStage):
                 os._exit(1)
         permit.success()
         self.assertEqual((call.result(), os.waitpid(child, 0)[1]), (0, 0))
-
-
-class WaitingWithOlderAgent(Waiting):
-    def setUp(self):
-        hello = struct.pack("<4sHH", wire.MAGIC, wire.VERSION_MIN, wire.WAITS_SINCE - 1)
-        for module in (wire, session):
-            self.patch(mock.patch.object(module, "HELLO", hello))
 
 
 class Option(WaitStage):

@@ -31,10 +31,11 @@ class Bytes(unittest.TestCase):
 
     def test_hellos_are_those_of_the_agent(self) -> None:
         hellos = dict(self.golden("hellos.txt"))
-        self.assertEqual(hellos["client_6_to_20"][:-2] + wire.VERSION_MAX.to_bytes(2, "little"), wire.HELLO)
-        self.assertEqual(wire.version_of(hellos["agent_welcome_6"]), 6)
-        for refusal in ("agent_no_common_version_6", "agent_full", "client_1_to_515"):
-            self.assertRaises(ConnectionError, wire.version_of, hellos[refusal])
+        self.assertEqual(hellos["client_6_to_20"][:4] + b"\x16\0\x16\0", wire.HELLO)
+        wire.check_welcome(hellos["agent_welcome_6"].replace(b"\6", b"\x16"))
+        self.assertRaises(wire.AgentTooOldError, wire.check_welcome, hellos["agent_no_common_version_6"])
+        for refusal in ("agent_welcome_6", "agent_full", "client_1_to_515"):
+            self.assertRaises(ConnectionError, wire.check_welcome, hellos[refusal])
 
     def test_requests_are_written_as_the_agent_reads_them(self) -> None:
         pack = wire.pack

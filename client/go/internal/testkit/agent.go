@@ -32,8 +32,6 @@ type Policy struct {
 	Holds bool
 	// Slots limits the unreported permits, unless it is zero.
 	Slots int
-	// Revision is that of the protocol. It is fixed when the client connects.
-	Revision int
 	// Weights are the lines that answer "choosing", with spaces for tabs.
 	Weights string
 	// ForcedOpen has the endpoints that reject calls.
@@ -145,12 +143,9 @@ func (a *Agent) Stop() {
 }
 
 func (a *Agent) serve(connection net.Conn) {
+	const heartbeat = "heartbeat\t8\n"
 	a.mutex.Lock()
 	a.connection = connection
-	heartbeat := "heartbeat\n"
-	if a.policy.Revision > 0 {
-		heartbeat = fmt.Sprintf("heartbeat\t%d\n", a.policy.Revision)
-	}
 	a.mutex.Unlock()
 	send := func(text string) bool {
 		_, err := io.WriteString(connection, text)

@@ -8,6 +8,8 @@ import type { Outcome } from "../outcome/outcome";
 import type { Rejection } from "../outcome/rejected";
 
 export const HELLO = Buffer.from("BRKD\x02\x80\x02\x80", "latin1");
+const REVISION_MIN = 8;
+export const TOO_OLD = "the agent is too old; upgrade it to 0.2.5 or later";
 /** Shares are in parts per million. */
 export const ALL_CALLS = 1_000_000;
 /** Services about which a client remembers anything. */
@@ -121,9 +123,14 @@ export function parseRule([, , strategy = "off", age, entries = "", bytes = "", 
 /** Returns why a greeting is no welcome. */
 export function refusalIn(greeting: Buffer): string | undefined {
   const code = greeting.toString("latin1", 0, 4) === "BRKD" ? greeting.readUInt16LE(6) : -1;
-  if (code === 1) return "the agent is too old for this library, or for namespaces; upgrade it";
+  if (code === 1) return TOO_OLD;
   if (code === 2) return "the agent has reached its limit of connections; use one client per process";
   return code === 0 ? undefined : "the socket does not belong to a breakerd agent";
+}
+
+/** Whether the first line of a connection comes from an agent that this library cannot talk to. */
+export function isTooOld([verb, revision]: Fields): boolean {
+  return !(verb === "heartbeat" && Number(revision) >= REVISION_MIN);
 }
 
 /** Returns why the agent rejects a namespace, if it does. An empty one is none. */

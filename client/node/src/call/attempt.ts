@@ -12,8 +12,6 @@ import type { Grant } from "./grant";
 
 /** What a call with a wait needs from the link. Nothing here counts a rejection. */
 export interface Decider {
-  /** False for an older agent, which counts each refused attempt. */
-  readonly knowsWaits: boolean;
   /** Whether the agent is lost, or has been silent for the deadline. */
   readonly isAway: boolean;
   /** Whether a connection has ended since the agent's last line. */
@@ -92,7 +90,7 @@ export function verdictOf(link: Decider, tally: Tally, worker: Worker, answer: F
   if (answer[0] === "rejected") {
     const rejection = parseRejection(answer.slice(2));
     if (rejection.code === "pool_wait") return new Refusal({ ...rejection, code: "pool_full" }, "pool");
-    return new Refusal(rejection, link.knowsWaits ? "waiting" : undefined);
+    return new Refusal(rejection, "waiting");
   }
   try {
     return { grant: link.decideLocally(tally, worker, answer), isUnguarded: true };

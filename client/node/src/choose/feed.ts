@@ -12,9 +12,9 @@ const WEIGHTS_MAX = 100_000;
 
 /** What choices need from the link. */
 export interface ChoiceChannel {
-  /** Whether the agent's revision is about to arrive. */
+  /** Whether the agent's first heartbeat is about to arrive. */
   readonly isConnecting: boolean;
-  /** Identifies the connection, if its agent has weights. Otherwise it is zero. */
+  /** Identifies the connection. It is zero without one. */
   readonly choiceSession: number;
   subscribeToWeights(line: string): void;
   /** Appends a line about an instance. Returns the session that gets it, or zero if it is dropped. */

@@ -4,7 +4,7 @@ import { connect, type Socket } from "node:net";
 import { performance } from "node:perf_hooks";
 import { StringDecoder } from "node:string_decoder";
 
-import { type Fields, HELLO, helloIn, namespaceProblem, refusalIn } from "../base/protocol";
+import { type Fields, HELLO, helloIn, isTooOld, namespaceProblem, refusalIn, TOO_OLD } from "../base/protocol";
 import { clearInterval, clearTimeout, setInterval, setTimeout } from "../base/timers";
 import { LagMeter } from "./lag";
 import { ADVICE, standardPaths, SYSTEM_PROBLEM } from "./system";
@@ -100,6 +100,13 @@ export class Connection {
         const refusal = refusalIn(greeting);
         if (refusal) {
           end(refusal);
+          return;
+        }
+        // Nothing is written before the first heartbeat, because an older agent could misread it.
+        const lineEnd = greeting.indexOf("\n", HELLO.length);
+        if (lineEnd < 0) return;
+        if (isTooOld(greeting.toString("utf8", HELLO.length, lineEnd).split("\t"))) {
+          end(TOO_OLD);
           return;
         }
         [data, this.isGreeted, this.pauseMs] = [greeting.subarray(HELLO.length), true, PAUSE_MIN_MS];

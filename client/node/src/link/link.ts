@@ -14,6 +14,7 @@ import {
   parseRule,
   parseTerms,
   SERVICES_MAX,
+  TOO_OLD,
   unguardedTerms,
   wireText,
 } from "../base/protocol";
@@ -53,24 +54,6 @@ const BACKLOG_MS = 5000;
 const UNBROKEN_CALLS_MAX = 4096;
 /** For how long listeners follow a closed service after its last use. Following keeps it in the agent. */
 const FOLLOW_MS = 3_600_000;
-/** The first revision with `pool`. */
-const POOL_REVISION = 2;
-/** The first revision with `waiting`. */
-const WAIT_REVISION = 4;
-/** The first revision with `hold` and `release`, which also counts ignored statuses. */
-const SLOT_REVISION = 5;
-/** The first revision with weights. */
-const CHOICE_REVISION = 5;
-/** The first revision with the progress of a request. */
-const SCOPE_REVISION = 5;
-/** The first revision with `serves`. */
-const SERVES_REVISION = 5;
-/** The first revision with `repeated`. */
-const REPEAT_REVISION = 6;
-/** The first revision with `testing` and `lookup`. */
-const TEST_REVISION = 7;
-/** The first revision with `lag`. */
-const LAG_REVISION = 8;
 const NOT_GRANTED = "the agent did not grant a permit in time";
 const POOL_WAIT_MS = 50;
 const UNCONFIRMED_FAILURES_MAX = 10;
@@ -80,8 +63,6 @@ export class Link implements Agent, ChoiceChannel, Decider, Endpoints, Listener,
   readonly events: Events;
   readonly pool: Pool;
   private readonly local: LocalBreakers | undefined;
-  /** Of the protocol, from the heartbeat. An agent disconnects a client for a verb that it does not know. */
-  private revision = 0;
   private hasHeartbeat = false;
   private connections = 1;
   private readonly connection: Connection;
@@ -147,7 +128,7 @@ export class Link implements Agent, ChoiceChannel, Decider, Endpoints, Listener,
   }
 
   repeated(service: string, cause: Cause, hasSaved: boolean): void {
-    if (this.revision < REPEAT_REVISION) return;
+    if (!this.hasHeartbeat) return;
     this.appendChoice(`repeated\t${service}\t${cause}\t${Number(hasSaved)}\n`);
     this.noteChange(service);
   }
@@ -157,12 +138,12 @@ export class Link implements Agent, ChoiceChannel, Decider, Endpoints, Listener,
   }
 
   private sendServed(): void {
-    const lines = this.revision >= SERVES_REVISION && this.connection.isWritable && this.served.takeLines();
+    const lines = this.connection.isWritable && this.served.takeLines();
     if (lines) this.connection.write(lines);
   }
 
   reportLag(delayMs: number): void {
-    if (this.revision >= LAG_REVISION && this.connection.isWritable) this.connection.write(`lag\t${micros(delayMs)}\n`);
+    if (this.connection.isWritable) this.connection.write(`lag\t${micros(delayMs)}\n`);
   }
 
   balancer(service: string): Balancer {
@@ -174,7 +155,7 @@ export class Link implements Agent, ChoiceChannel, Decider, Endpoints, Listener,
   }
 
   get choiceSession(): number {
-    return this.revision >= CHOICE_REVISION ? this.connections : 0;
+    return this.hasHeartbeat ? this.connections : 0;
   }
 
   subscribeToWeights(line: string): void {
@@ -189,7 +170,7 @@ export class Link implements Agent, ChoiceChannel, Decider, Endpoints, Listener,
   }
 
   announceTest(service: string, instance: string): void {
-    if (this.revision >= TEST_REVISION && this.appendChoice(`testing\t${service}\t${instance}\n`)) this.schedule();
+    if (this.appendChoice(`testing\t${service}\t${instance}\n`)) this.schedule();
   }
 
   reportLookup(service: string, name: string, instances: readonly string[]): void {
@@ -197,7 +178,7 @@ export class Link implements Agent, ChoiceChannel, Decider, Endpoints, Listener,
   }
 
   private dueLookups(): string {
-    return this.revision >= TEST_REVISION ? this.lookups.takeLines() : "";
+    return this.hasHeartbeat ? this.lookups.takeLines() : "";
   }
 
   noteChange(service: string): void {
@@ -213,7 +194,7 @@ export class Link implements Agent, ChoiceChannel, Decider, Endpoints, Listener,
   noteEndpointCall(service: string): void {
     const { history, decision } = this.tally(service);
     history.earnRetry();
-    if (!decision && this.revision >= 1) void this.state(service);
+    if (!decision && this.hasHeartbeat) void this.state(service);
   }
 
   allowPlain(service: string): Grant | undefined {
@@ -225,14 +206,6 @@ export class Link implements Agent, ChoiceChannel, Decider, Endpoints, Listener,
     grant.worker = new Worker(tally.use);
     grant.worker.setHeld(true);
     return grant;
-  }
-
-  get knowsWaits(): boolean {
-    return this.revision >= WAIT_REVISION;
-  }
-
-  get knowsStatuses(): boolean {
-    return this.revision >= SLOT_REVISION;
   }
 
   get isAway(): boolean {
@@ -248,13 +221,13 @@ export class Link implements Agent, ChoiceChannel, Decider, Endpoints, Listener,
   }
 
   hold(service: string, ticket: string): boolean {
-    if (this.revision < SLOT_REVISION) return false;
+    if (!this.hasHeartbeat) return false;
     this.batch.holds += `hold\t${service}\t${ticket}\n`;
     return true;
   }
 
   release(service: string, ticket: string): void {
-    if (this.revision < SLOT_REVISION) return;
+    if (!this.hasHeartbeat) return;
     this.batch.questions += `release\t${service}\t${ticket}\n`;
     this.schedule();
   }
@@ -332,7 +305,7 @@ export class Link implements Agent, ChoiceChannel, Decider, Endpoints, Listener,
   }
 
   private progress({ name }: Tally, caller: Caller): Progress | undefined {
-    return this.revision >= SCOPE_REVISION && !this.problem ? caller.progress(name) : undefined;
+    return this.problem ? undefined : caller.progress(name);
   }
 
   private decide(tally: Tally, sampled: number, worker: Worker, caller: Caller): Grant | Promise<Grant> {
@@ -370,10 +343,9 @@ export class Link implements Agent, ChoiceChannel, Decider, Endpoints, Listener,
     tally.unconfirmedFailures = 0;
     tally.use.noteCalls();
     this.batch.questions += this.dueReports(tally);
-    const slot = this.revision >= SLOT_REVISION ? worker.slot : undefined;
     const progress = this.progress(tally, caller);
     const continued = progress ? `${progress.levels}\t${Math.ceil(progress.agoMs * 1000)}` : "";
-    const line = `acquire\t${tally.name}\t${progress ? 0 : sampled}\t${micros(waitMs)}\t\t${slot?.ticket ?? ""}\t${continued}`;
+    const line = `acquire\t${tally.name}\t${progress ? 0 : sampled}\t${micros(waitMs)}\t\t${worker.slot?.ticket ?? ""}\t${continued}`;
     return this.ask(`${line.trimEnd()}\n`, tally);
   }
 
@@ -447,10 +419,7 @@ export class Link implements Agent, ChoiceChannel, Decider, Endpoints, Listener,
     } else if (verb === "heartbeat") {
       for (const each of this.tallies.values()) each.confirmInFlight();
       this.hasHeartbeat = true;
-      this.revision = Number(line[1] ?? 0);
-      if (this.revision >= 1 && this.events.hasListeners) this.resubscribe();
-      this.pool.hasOlderAgent = this.revision < POOL_REVISION;
-      this.pool.wake();
+      if (this.events.hasListeners) this.resubscribe();
       const reports =
         this.connection.isWritable &&
         [...this.tallies.values()].map(this.dueReports.bind(this)).join("") + this.dueLookups();
@@ -466,8 +435,8 @@ export class Link implements Agent, ChoiceChannel, Decider, Endpoints, Listener,
   }
 
   private dueReports({ name, use, shortWaits, jobs }: Tally): string {
-    const pool = this.revision >= POOL_REVISION ? use.takeReport(name) : "";
-    return this.knowsWaits ? pool + (shortWaits?.takeReport() ?? "") + (jobs?.takeReport() ?? "") : pool;
+    if (!this.hasHeartbeat) return "";
+    return use.takeReport(name) + (shortWaits?.takeReport() ?? "") + (jobs?.takeReport() ?? "");
   }
 
   /** Renews the subscriptions that have ended with an idle minute or a connection. */
@@ -484,9 +453,7 @@ export class Link implements Agent, ChoiceChannel, Decider, Endpoints, Listener,
     const tally = this.tally(service);
     tally.usedAt = performance.now();
     if (tally.decision) return tally.decision.state;
-    // The first heartbeat precedes the first answer.
-    if (this.revision === 0) await this.flush();
-    if (this.revision >= 1 && (await this.ask(`watch\t${service}\nsync\n`)).length > 0) return tally.lastState;
+    if ((await this.ask(`watch\t${service}\nsync\n`)).length > 0) return tally.lastState;
     return this.problem && this.local ? this.local.state(tally) : "unknown";
   }
 
@@ -503,7 +470,7 @@ export class Link implements Agent, ChoiceChannel, Decider, Endpoints, Listener,
   }
 
   restart(): void {
-    [this.revision, this.batch.holds, this.batch.questions] = [0, "", this.questions.restart()];
+    [this.batch.holds, this.batch.questions] = ["", this.questions.restart()];
     [this.hasHeartbeat, this.batch.choices] = [false, []];
     this.connections++;
     this.served.restart();
@@ -516,6 +483,8 @@ export class Link implements Agent, ChoiceChannel, Decider, Endpoints, Listener,
   }
 
   lose(problem: string): void {
+    // A warning about the agent's absence has not named this cause.
+    if (problem === TOO_OLD && this.problem !== TOO_OLD) this.hasWarned = false;
     [this.problem, this.isLost] = [problem, true];
     this.questions.giveUp();
     for (const tally of this.tallies.values()) {

@@ -1,4 +1,4 @@
-// The DNS answers that the agent has yet to hear of. They outlast a short wait for the connection or its revision.
+// The DNS answers that the agent has yet to hear of. They outlast a short wait for the connection.
 
 import { performance } from "node:perf_hooks";
 

@@ -30,8 +30,6 @@ export interface Report {
 
 /** Collects the next batch. */
 export interface Outbox {
-  /** Whether the agent can count an ignored status. */
-  readonly knowsStatuses: boolean;
   enlist(tally: Tally): void;
   /** Appends a report, if there is room. */
   append(report: Report): void;
@@ -168,12 +166,7 @@ export class Tally implements Ledger {
     const reported = result === "abandoned" && this.isHedged(tookMs) ? CANCELLED : outcome;
     // Outcomes keep their order, because consecutive failures matter.
     this.endRun();
-    const line = reportLine(
-      this.name,
-      terms.ticket,
-      this.outbox.knowsStatuses ? withStatusKind(reported) : reported,
-      tookMs,
-    );
+    const line = reportLine(this.name, terms.ticket, withStatusKind(reported), tookMs);
     this.outbox.append({ service: this.name, outcome: reported, calls: 1, isPermit: terms.isPermit, line });
     // A burst at a process's start gets many permits, although no call will wait for them.
     const isAwaited = terms.isPermit && !(result === "success" && this.decision?.allowsAll);

@@ -29,8 +29,6 @@ export class Pool {
   readonly scopes = new Level();
   /** The calls in all wait queues. */
   permitWaiters = 0;
-  /** An agent that cannot state a mode protects the pool by itself. */
-  hasOlderAgent = false;
   /** The names with waiting calls, in the order of their turns. */
   readonly queued = new Set<PoolUse>();
   private readonly services = new Map<string, ServiceUse>();
@@ -54,7 +52,7 @@ export class Pool {
   /** For a service without limits from the agent. */
   defaultMode(service: ServiceUse): string {
     const isWanted = this.source === "option" || this.hasLocalBreaker || service.connections.size > 0;
-    return isWanted && !this.hasOlderAgent ? "enforce" : "off";
+    return isWanted ? "enforce" : "off";
   }
 
   /** Sets the size of a service's own pool. */
@@ -238,7 +236,7 @@ export class PoolUse {
   /** Follows the name's mode. */
   private applyRule(usage: Usage, isRepeated: boolean): Admission {
     const [{ reserve }, now] = [this.service, performance.now()];
-    const agentDue = this.pool.hasOlderAgent ? undefined : reserve.awaitsAgent(now, usage);
+    const agentDue = reserve.awaitsAgent(now, usage);
     if (agentDue !== undefined) return agentDue;
     const mode = this.mode ?? this.pool.defaultMode(this.service);
     if (mode !== "enforce" && mode !== "shadow") return "allow";

@@ -20,9 +20,7 @@ export async function acquireSpare(link: Decider, service: string, caller: Calle
 async function askAt(link: Decider, tally: Tally, caller: Caller): Promise<Verdict> {
   const { decision } = tally;
   const mustAsk = !decision?.allowsAll || link.needsConfirmation(tally);
-  const wouldBeCounted = mustAsk && !link.isAway && !link.knowsWaits;
-  if (wouldBeCounted || (decision && decision.state !== "closed"))
-    return new Refusal(link.unconfirmedRejection(tally), undefined);
+  if (decision && decision.state !== "closed") return new Refusal(link.unconfirmedRejection(tally), undefined);
   const worker = new Worker(tally.use);
   if (!worker.takeSpare(caller)) return new Refusal(link.poolRejection(tally), undefined);
   const verdict = mustAsk

@@ -12,6 +12,13 @@ class AgentFullError(ConnectionError):
     """The agent is at its connection limit."""
 
 
+class AgentTooOldError(ConnectionError):
+    """The agent does not speak this version of the protocol yet."""
+
+    def __str__(self) -> str:
+        return "the agent is too old"
+
+
 def pack(form: str, *values: Any) -> bytes:
     """Encodes fields as bincode: `n` is an integer, bool or variant index, `t` a string; capitals may be None."""
     packed = bytearray()
@@ -46,12 +53,10 @@ def decode(body: bytes) -> tuple[int, Answer]:
 def decode_limits(body: bytes) -> tuple[str, int, int, tuple[int, ...]]:
     """Returns the service, its mode, its `max_concurrent`, and what earlier pools have learned. Raises like `decode`."""
     rest = io.BytesIO(body.removeprefix(POOL_MARKER))
-    path, mode, max_concurrent = (_unpack_one(field, rest) for field in "tnn")
-    tag = rest.read(1)
-    learned = tuple(_unpack_one("n", rest) if tag else 0 for _ in range(3))
-    if mode not in (OFF, SHADOW, ENFORCE) or tag not in (b"", b"\1") or rest.read(1):
+    path, mode, max_concurrent, tag, *learned = (_unpack_one(field, rest) for field in "tnnnnnn")
+    if mode not in (OFF, SHADOW, ENFORCE) or tag != 1 or rest.read(1):
         raise ValueError("malformed limits")
-    return path, mode, max_concurrent, learned
+    return path, mode, max_concurrent, tuple(learned)
 
 
 def decode_weights(body: bytes) -> Answer:
@@ -116,7 +121,7 @@ class RefusedNameError(ValueError):
 
 
 class NamespaceError(ConnectionError):
-    """The namespace is invalid, or the agent does not know namespaces."""
+    """The namespace is invalid."""
 
 
 def hello_in(namespace: str) -> bytes:
@@ -126,44 +131,35 @@ def hello_in(namespace: str) -> bytes:
     return NAMESPACE_HELLO + bytes([len(namespace)]) + namespace.encode() + HELLO if namespace else HELLO
 
 
-def version_of(welcome: bytes, *, has_namespace: bool = False) -> int:
-    """Returns the version that the agent chose. Raises `ConnectionError` if the handshake failed."""
+def check_welcome(welcome: bytes) -> None:
+    """Raises `ConnectionError` if the handshake failed."""
     magic, version, code = struct.unpack("<4sHH", welcome)
     if magic == MAGIC and code == FULL:
         raise AgentFullError("the agent has reached its connection limit")
-    if magic == MAGIC and code == NO_COMMON_VERSION and has_namespace:
-        raise NamespaceError("the agent is too old for namespaces")
-    if magic == MAGIC and code == NO_COMMON_VERSION:
-        raise ConnectionError(f"the agent supports protocol versions up to {version}; {VERSION_MIN} is required")
-    if magic != MAGIC or code != 0 or not VERSION_MIN <= version <= VERSION_MAX:
-        raise ConnectionError(f"expected a handshake for version {VERSION_MIN} to {VERSION_MAX}, got {welcome!r}")
-    return int(version)
+    if magic == MAGIC and code == NO_COMMON_VERSION and version < VERSION:
+        raise AgentTooOldError
+    if (magic, version, code) != (MAGIC, VERSION, 0):
+        raise ConnectionError(f"expected a handshake for version {VERSION}, got {welcome!r}")
 
 
-# Version 7 added abandoned calls and `TELL_WAITING`, version 8 `TELL_FALLBACKS`, version 10 `INTRODUCE`. These are not
-# sent to older agents. Since version 13 the agent can delay a call with `DELAYED`, and since version 15 a kind may be
-# followed by class names.
-VERSION_MIN, VERSION_MAX = 6, 22
-CLASSES_SINCE, CLASS_SEPARATOR = 15, "\x1f"
-RETRY_AFTER_SINCE, RETRY_AFTER_PREFIX = 16, "retry_after_ms="
-LATE_SINCE, LATE = 17, ("late=1",)  # Replaces the class names of a call that counts only in totals.
-POOLS_SINCE, POOL_MARKER = 18, b"\xff"  # Replaces the id in a pool's report and in the limits that answer it.
-POOL_DETAILS_SINCE = 19
-CONNECTIONS_SINCE = 20  # A report ends with the size of the service's own pool.
-LOCAL_CALLS_SINCE = 20  # A shared pool's report has the workers that calls without a permit hold.
-WAITS_SINCE, ATTEMPT, QUEUE_REPORT = 19, b"\xfd\0", b"\xfd\1"  # The marker and the variant of a message on waiting calls.
-SLOTS_SINCE, HOLD, RELEASE, BORROW = 20, b"\xfd\2", b"\xfd\3", b"\xfd\4"  # Likewise, on the slot of an outer guard.
-WEIGHTS_SINCE, CHOICE, WEIGHTS_MARKER = 20, b"\xfd\5", b"\xfd"  # A report on instances, and the agent's weights.
-REQUESTS_SINCE, CONTINUED = 20, b"\xfd\6"  # An acquire with the progress of its request.
-SERVES_SINCE, SERVES = 20, b"\xfd\7"  # A service that this process handles.
-REPEATS_SINCE, SECOND_ATTEMPT = 21, b"\xfd\x08"  # The second attempt of a repeatable call.
-LOOKUPS_SINCE, LOOKUP, TESTING = 22, b"\xfd\x09", b"\xfd\x0a"  # A DNS answer, and the beginning of a test.
-LAG_SINCE, LAG = 22, b"\xfd\x0b"  # How late this process has just run.
+VERSION = 22
+CLASS_SEPARATOR = "\x1f"  # Precedes each class name after a kind.
+RETRY_AFTER_PREFIX = "retry_after_ms="
+LATE = ("late=1",)  # Replaces the class names of a call that counts only in totals.
 LISTED_SUFFIX = "\x1flisted=1"  # After a name in `FALLBACK`, it asks for the errors that the policy lists.
+POOL_MARKER = b"\xff"  # Replaces the id in a pool's report and in the limits that answer it.
+ATTEMPT, QUEUE_REPORT = b"\xfd\0", b"\xfd\1"  # The marker and the variant of a message on waiting calls.
+HOLD, RELEASE, BORROW = b"\xfd\2", b"\xfd\3", b"\xfd\4"  # Likewise, on the slot of an outer guard.
+CHOICE, WEIGHTS_MARKER = b"\xfd\5", b"\xfd"  # A report on instances, and the agent's weights.
+CONTINUED = b"\xfd\6"  # An acquire with the progress of its request.
+SERVES = b"\xfd\7"  # A service that this process handles.
+SECOND_ATTEMPT = b"\xfd\x08"  # The second attempt of a repeatable call.
+LOOKUP, TESTING = b"\xfd\x09", b"\xfd\x0a"  # A DNS answer, and the beginning of a test.
+LAG = b"\xfd\x0b"  # How late this process has just run.
 CALLS_NOTE, ENDED_NOTE = b"\xfe\0", b"\xfe\1"  # The marker and the variant of a note on a request.
 OFF, SHADOW, ENFORCE = range(3)  # Modes of a pool's reserve.
 MAGIC, HELLO_LEN = b"BRKD", 8
-HELLO = struct.pack("<4sHH", MAGIC, VERSION_MIN, VERSION_MAX)
+HELLO = struct.pack("<4sHH", MAGIC, VERSION, VERSION)
 NAMESPACE_HELLO = b"BRKD\x03\x80\x03\x80"
 NO_COMMON_VERSION, FULL = 1, 2  # Codes of the agent's hello.
 FRAME_MAX = 65_536

@@ -93,7 +93,8 @@ class Admission:
     def _steps(self, wake: Callable[[], None], may_wait: Callable[[], bool]) -> Generator[float]:
         """Gets the permit, and yields the seconds of each wait on the way. `wake` ends a wait early."""
         worker = new_worker(self._client, self._service)
-        account, is_nested = worker.account, nesting.share_worker(worker)
+        account = worker.account
+        nesting.share_worker(worker)
         try:
             nesting.borrow_slot(worker)
             if (ticket := worker.slot.ticket if worker.slot else None) != slots.borrowed.get():
@@ -102,7 +103,7 @@ class Admission:
                 # A call that rests frees its connection without waking this one.
                 yield min(max(until - monotonic_ns(), 0), PATIENCE_MIN) / 1e9
             is_shared, has_orphans = bool(account.pool.size.group), self._accounts.has_orphans(account)
-            is_left_to_agent = is_shared and self._accounts.has_details and not has_orphans
+            is_left_to_agent = is_shared and not has_orphans
             may_be_local = False
             if is_left_to_agent:
                 with lock[0]:
@@ -111,10 +112,8 @@ class Admission:
             yield from self._wait_for_room(worker, wake, may_wait)
             if has_orphans:
                 self._send_within_limit(worker)
-            # An agent of 0.2.0 would take a nested call for another request.
-            is_counted = is_shared and (self._accounts.has_details or not (is_nested or self._accounts.is_agent_old))
-            origin = (worker.request_number(), worker.depth) if is_counted else (0, 0)
-            if undecided := (yield from self._ask(origin, is_counted and not may_be_local, may_wait)):
+            origin = (worker.request_number(), worker.depth) if is_shared else (0, 0)
+            if undecided := (yield from self._ask(origin, is_shared and not may_be_local, may_wait)):
                 if is_left_to_agent and undecided.retry_after is None:
                     worker.give_back()
                     yield from self._wait_for_room(worker, wake, may_wait)
@@ -185,7 +184,7 @@ class Admission:
             if worker.is_taken:
                 return None
             mode, _ = self._accounts.limits(account.path)
-            until = worker.awaits_agent() if self._accounts.has_details else None
+            until = worker.awaits_agent()
             admission = until or (ALLOW if mode == OFF else worker.admit())
             if admission == REJECT:
                 self._count_rejection(account, mode)

@@ -55,7 +55,7 @@ class Attempt(Admission):
             if worker.is_taken:
                 return
             mode, _ = self._accounts.limits(worker.account.path)
-            until = worker.awaits_agent() if self._accounts.has_details else None
+            until = worker.awaits_agent()
             admission = until or (ALLOW if mode == OFF else worker.admit(is_attempt=True, is_queued=self._is_queued))
             if admission == ALLOW or mode != ENFORCE:
                 self._would_reject |= admission == REJECT

@@ -130,8 +130,8 @@ def follows_honoured_call(path: str) -> bool:
     return isinstance(shared, SharedPermit) and shared.was_honoured
 
 
-def share_worker(worker: Worker) -> bool:
-    """Lets a call stand for the nearest enclosing one in flight, whose worker it runs on. Returns whether there is one."""
+def share_worker(worker: Worker) -> None:
+    """Lets a call stand for the nearest enclosing one in flight, whose worker it runs on."""
     guard: Permit | None = enclosing()
     for _ in range(DEPTH_MAX):
         if guard is None:
@@ -141,9 +141,8 @@ def share_worker(worker: Worker) -> bool:
                 # With a scope, the guard does not end on the fast path, which would reuse its worker.
                 guard._scope = guard._scope or Scope(is_guard=True)
                 worker.stand_for(outer)
-            return True
+            break
         guard = None if guard._scope is None else guard._scope.outer
-    return False
 
 
 def slot_for(path: str) -> HeldSlot | None:

@@ -500,9 +500,9 @@ def is_live(words: memoryview, ahead: int) -> bool:
     return clock != 0 and monotonic_ns() - ahead - clock < BEAT_MAX * 1e9
 
 
-def purpose_of(words: memoryview, word: int) -> int | None:
-    """Returns what a decision's permit is for, or None if the agent is too old to say."""
-    return word >> PURPOSE_AT & 3 if words[PAGE_FEATURES] & FEATURE_PURPOSE else None
+def purpose_of(word: int) -> int:
+    """Returns what a decision's permit is for."""
+    return word >> PURPOSE_AT & 3
 
 
 def seconds_until(words: memoryview, index: int) -> float | None:
@@ -520,8 +520,7 @@ def seconds_until(words: memoryview, index: int) -> float | None:
 
 # The page in words of eight bytes, and the bits of a decision.
 PAGE_MAGIC, PAGE_VERSION = int.from_bytes(b"BRKDPAGE", "little"), 1
-PAGE_BEAT, PAGE_CLOCK, PAGE_FEATURES, PAGE_RESTRICTS, PAGE_HEADER, PLACE_WORDS, PAGE_MAX = 3, 4, 5, 6, 8, 2, 262_208
-FEATURE_PURPOSE = 1
+PAGE_BEAT, PAGE_CLOCK, PAGE_RESTRICTS, PAGE_HEADER, PLACE_WORDS, PAGE_MAX = 3, 4, 6, 8, 2, 262_208
 SHARE, PERMIT, NO_RETRY = (1 << 20) - 1, 1 << 20, 1 << 21
 STATE_AT, EVIDENCE_AT, GENERATION_AT, PURPOSE_AT, TENANT_AT = 22, 25, 27, 38, 40
 TRACKING, PROBE = 0, 2  # Purposes of a permit. Any other is a limit on calls in flight.

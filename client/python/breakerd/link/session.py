@@ -31,7 +31,6 @@ from ..base.wire import (
     CALLS_NOTE,
     CANCEL,
     CLASS_SEPARATOR,
-    CLASSES_SINCE,
     CONTINUED,
     DELAYED,
     FAILED,
@@ -42,39 +41,29 @@ from ..base.wire import (
     HOLD,
     INTRODUCE,
     LAG,
-    LAG_SINCE,
     LATE,
-    LATE_SINCE,
     LOCATE,
     LOCATED,
-    LOOKUPS_SINCE,
     PICK_AGENT,
     POOL_MARKER,
-    POOLS_SINCE,
     QUERY,
     RELEASE,
-    REPEATS_SINCE,
     REPORT,
     REPORT_BATCH,
-    REQUESTS_SINCE,
     RETRY_AFTER_PREFIX,
-    RETRY_AFTER_SINCE,
     SECOND_ATTEMPT,
     SERVES,
-    SERVES_SINCE,
-    SLOTS_SINCE,
     TELL_FALLBACKS,
     TELL_USED,
     TELL_WAITING,
     VERDICT,
-    WAITS_SINCE,
     WEIGHTS_MARKER,
-    WEIGHTS_SINCE,
+    AgentTooOldError,
     Answer,
+    check_welcome,
     decode,
     decode_limits,
     pack,
-    version_of,
 )
 from ..call.page import (
     BEAT_MAX,
@@ -92,7 +81,7 @@ from ..call.page import (
 )
 from ..choose.notes import Notes
 from ..choose.weights import Subscription, WeightFeed
-from ..outcome.results import ABANDONED, CANCELLED, TIMEOUT
+from ..outcome.results import CANCELLED, TIMEOUT
 from ..permit import UNUSED, Call
 from ..pool import origins
 from ..pool.accounts import Accounts
@@ -150,6 +139,7 @@ class Session:
         self.is_over = False
         self.has_served = False
         self.was_silent = False  # Whether it ended because the agent stopped answering.
+        self.was_too_old = False  # Or because the agent is too old.
         self.count = count
         self._backlog = Backlog(count) if backlog is None else backlog
         self._slots = {} if slots is None else slots
@@ -173,24 +163,18 @@ class Session:
         self._feed = WeightFeed(self._reporter.wake_within)
         self._notes = Notes()
         self._read_at = 0.0
-        self._version = 0
+        self._is_greeted = False
         self._next_id = 0
         self._owed: dict[int, Callable[[Answer], None]] = {}
         self._out = bytearray(hello)
-        self._has_namespace = hello != HELLO
         self._heard = bytearray()
         self._origin = (0, 0)  # That of the last call in or beside a shared pool.
         self._silent_since: float | None = None  # When a request was written that nothing has arrived after.
 
     @property
-    def knows_waits(self) -> bool:
-        """Whether the agent understands attempts, and reports on waiting calls."""
-        return self._version >= WAITS_SINCE
-
-    @property
-    def knows_requests(self) -> bool:
-        """Whether an agent is connected that lets requests finish."""
-        return self._version >= REQUESTS_SINCE and not self.is_over
+    def is_connected(self) -> bool:
+        """Whether the agent has said hello, and the connection has not ended."""
+        return self._is_greeted and not self.is_over
 
     @property
     def awaits_answers(self) -> bool:
@@ -251,11 +235,11 @@ class Session:
         return found
 
     def follow_weights(self, path: str, offered: int, wait: float) -> Subscription | None:
-        """Returns a service's subscription, or None if the agent is too old. Only a new one waits for its weights."""
+        """Returns a service's subscription. Only a new one waits for its weights."""
 
         def is_answered() -> bool:
             found = self._feed.current(path)
-            return not found.is_awaited if found else 0 < self._version < WEIGHTS_SINCE
+            return found is not None and not found.is_awaited
 
         def send() -> None:
             if self._feed.current(path) is None:
@@ -318,30 +302,29 @@ class Session:
 
     def hold(self, ticket: Ticket) -> None:
         """Has the agent keep a permit's slot after its report. That report carries the message."""
-        if self._version >= SLOTS_SINCE:
-            self._slot_notes.append(HOLD + pack("n", ticket.permit))
+        self._slot_notes.append(HOLD + pack("n", ticket.permit))
 
     def release(self, ticket: Ticket) -> None:
         """Frees that slot."""
-        if self._version >= SLOTS_SINCE and not self.is_over:
+        if not self.is_over:
             self._slot_notes.append(RELEASE + pack("n", ticket.permit))
             self.wake() if self._reporter.is_running else self.tell_at_once()
 
     def report_without_permit(self, path: str, call: Call) -> None:
         """Reports the outcome of a call that neither the page nor the agent keeps track of."""
-        if self._tells(call):
+        if call[0] != CANCELLED:
             self._reports_by_path.append((path, call))
             self.tell_at_once()
 
     def fell_back(self, path: str, kind: int, answered: bool) -> None:
         """Queues a report of a fallback, or drops it if the queue is full."""
-        if self._version > 7 and not self.is_over and len(self._fallbacks) < FALLBACKS_MAX:
+        if self.is_connected and len(self._fallbacks) < FALLBACKS_MAX:
             self._fallbacks.append((path, kind, answered))
             self.wake_soon() if self._reporter.is_running else self.tell_at_once()
 
     def report_second_attempt(self, path: str, *, is_late: bool, has_saved: bool) -> None:
         """Queues a report of a second attempt, or drops it if the queue is full."""
-        if self._version >= REPEATS_SINCE and not self.is_over and len(self._second_attempts) < SECOND_ATTEMPTS_MAX:
+        if self.is_connected and len(self._second_attempts) < SECOND_ATTEMPTS_MAX:
             self._second_attempts.append(SECOND_ATTEMPT + pack("tnn", path, is_late, has_saved))
             self.wake() if self._reporter.is_running else self.tell_at_once()
 
@@ -357,7 +340,7 @@ class Session:
 
     def tell_at_once(self, *paths: str) -> None:
         """Reports these services' outcomes now, or leaves that to the reporting thread if the connection stays busy."""
-        if not (self._version and self._lock.acquire(timeout=TURN_MAX)):
+        if not (self._is_greeted and self._lock.acquire(timeout=TURN_MAX)):
             self._tallies.hurry()
             self.wake()
             return
@@ -401,9 +384,9 @@ class Session:
                 self._send(pack("nn", TELL_USED, 0), lambda _: None)
             self._tallies.hurry()
             self._tell_news(self._tallies.visit_due())
-            while self._backlog and not self._version and monotonic() < until:
+            while self._backlog and not self._is_greeted and monotonic() < until:
                 self._hear(until - monotonic())
-            while self._version and (self._owed or self._backlog) and monotonic() < until:
+            while self._is_greeted and (self._owed or self._backlog) and monotonic() < until:
                 self._send_backlog()
                 self._hear(until - monotonic())
             self._push()
@@ -450,7 +433,8 @@ class Session:
             yield
         except TimeoutError:
             raise
-        except TROUBLE:
+        except TROUBLE as trouble:
+            self.was_too_old |= isinstance(trouble, AgentTooOldError)
             self.end()
             raise
         finally:
@@ -467,7 +451,7 @@ class Session:
                     # Send nothing more to a silent agent.
                     self._hear(0)
                 while not is_answered():
-                    if self._version:
+                    if self._is_greeted:
                         send()
                     self._hear(wait)
                     if monotonic() > until + QUEUEING_MAX and not is_answered():
@@ -496,7 +480,7 @@ class Session:
             service = acquire.service
             if not self._acquires.pop(acquire, False):
                 continue
-            if acquire.origin != self._origin and self._accounts.has_details:
+            if acquire.origin != self._origin:
                 self._origin = acquire.origin
                 self._send_frame(CALLS_NOTE + pack("nn", *acquire.origin))
             progress = self._progress(acquire)
@@ -512,17 +496,17 @@ class Session:
                 self._locate(service)
 
     def _progress(self, acquire: _Acquire) -> Progress | None:
-        return acquire.call.progress(acquire.service.path) if acquire.call and self.knows_requests else None
+        return acquire.call.progress(acquire.service.path) if acquire.call else None
 
     def _prefix(self, acquire: _Acquire, progress: Progress | None) -> bytes:
         """Returns the start of the message that wraps a request for a permit, if it needs one."""
         ticket = acquire.ticket
-        held = ticket.permit if ticket and ticket.session is self and self._version >= SLOTS_SINCE else None
+        held = ticket.permit if ticket and ticket.session is self else None
         if progress:
             return CONTINUED + pack("nnNn", *progress, held, acquire.wait_us)
         if held is not None:
             return BORROW + pack("nn", held, acquire.wait_us)
-        return ATTEMPT + pack("n", acquire.wait_us) if acquire.wait_us and self.knows_waits else b""
+        return ATTEMPT + pack("n", acquire.wait_us) if acquire.wait_us else b""
 
     def _answer(self, acquire: _Acquire, answer: Answer) -> None:
         if acquire.result.setdefault(None, answer) is None:
@@ -558,7 +542,7 @@ class Session:
             with suppress(BrokenPipeError, BlockingIOError):
                 while self._out:
                     del self._out[: self._line.send(self._out)]
-        if self._silent_since is None and (self._owed or not self._version):
+        if self._silent_since is None and (self._owed or not self._is_greeted):
             self._silent_since = monotonic()
 
     def _set_timeout(self, seconds: float) -> None:
@@ -579,7 +563,7 @@ class Session:
         silence = 0 if self._silent_since is None else monotonic() - self._silent_since
         try:
             self._set_timeout(max(wait - silence, 0))
-            if self._version:
+            if self._is_greeted:
                 heard = self._line.recv(FRAME_MAX)
             else:
                 rest = HELLO_LEN - len(self._heard)
@@ -599,15 +583,16 @@ class Session:
             raise ConnectionError("the agent closed the connection")
         self._heard += heard
         self._silent_since = None
-        if self._version:
+        if self._is_greeted:
             self._take_answers()
         elif len(self._heard) == HELLO_LEN:
-            self._version = version_of(bytes(self._heard), has_namespace=self._has_namespace)
+            check_welcome(bytes(self._heard))
+            self._is_greeted = True
             self._heard.clear()
             self.count(connections=1)
-            self._accounts.connected(self._version)
+            self._accounts.connected()
             self._queues.connected()
-            if self._service_name and self._version > 9:
+            if self._service_name:
                 self._send(pack("nt", INTRODUCE, self._service_name), lambda _: None)
             self._tell_served_names()
             self._reporter.start(self)
@@ -673,7 +658,7 @@ class Session:
         """Sends what is due, and reads what has arrived. Returns when the reporting thread must do so again."""
         due_at = monotonic() + INTERVAL_MAX
         with suppress(*TROUBLE), self._speaking(DEADLINE_MAX):
-            if self._version >= LAG_SINCE and (lag := self._lag.measure(delay)):
+            if lag := self._lag.measure(delay):
                 self._send_frame(LAG + pack("n", int(lag * 1e6)))
             self._adopt_resumed()
             if self._tallies.are_sole_holders(holders(self._client)):
@@ -682,7 +667,7 @@ class Session:
                     tally.leave()
             if self._silent_since is None:
                 self._send_backlog()
-            awaits_limits = self._version >= POOLS_SINCE and self._accounts.has_urgent_reports()
+            awaits_limits = self._accounts.has_urgent_reports()
             self._tell_pools()
             self._tell_news(self._tallies.visit_due())
             self._tell_queues()
@@ -707,7 +692,7 @@ class Session:
             monotonic() + pause,
             self._tallies.due_at(),
             self._feed.due_at(),
-            self._accounts.due_at() if self._version >= POOLS_SINCE else math.inf,
+            self._accounts.due_at(),
             self._queues.due_at(),
         )
 
@@ -724,32 +709,28 @@ class Session:
 
     def _tell_pools(self, *, is_urgent: bool = False) -> None:
         """Queues the reports on worker pools that are due."""
-        if self._version >= POOLS_SINCE:
+        if self._is_greeted:
             for report in self._accounts.reports(is_urgent=is_urgent):
                 self._send_frame(report)
 
     def _tell_queues(self, *, is_urgent: bool = False) -> bool:
-        """Like `_tell_pools`, for waiting calls. Returns whether there were any. For an older agent, they are discarded."""
-        reports = self._queues.reports(is_urgent=is_urgent) if self._version else []
-        if not self.knows_waits:
-            return False
+        """Like `_tell_pools`, for waiting calls. Returns whether there were any."""
+        reports = self._queues.reports(is_urgent=is_urgent) if self._is_greeted else []
         for report in reports:
             self._send_frame(report)
         return bool(reports)
 
     def _tell_served_names(self) -> None:
-        while self._served_names_sent < len(self._served_names) and self._version >= SERVES_SINCE:
+        while self._served_names_sent < len(self._served_names) and self._is_greeted:
             self._send_frame(SERVES + pack("t", self._served_names[self._served_names_sent]))
             self._served_names_sent += 1
 
     def _tell_choices(self) -> None:
-        if self._notes.unsent and self._version:
-            notes = taken(self._notes.unsent)
-            if self._version >= LOOKUPS_SINCE:
-                for frame in itertools.chain(*notes):
-                    self._send_frame(frame)
-                # They get no reply, and `flush` needs one.
-                self._send(pack("nn", TELL_USED, 0), lambda _: None)
+        if self._notes.unsent and self._is_greeted:
+            for frame in itertools.chain(*taken(self._notes.unsent)):
+                self._send_frame(frame)
+            # They get no reply, and `flush` needs one.
+            self._send(pack("nn", TELL_USED, 0), lambda _: None)
         if self._feed.subscriptions or self._feed.unsent or self._feed.watched:
             for frame in self._feed.frames(self._fields):
                 self._send_frame(frame)
@@ -759,7 +740,7 @@ class Session:
         self._tell_served_names()
         entries = self._entries([(path, call, 1) for path, call in taken(self._reports_by_path)] + news.outcomes)
         used = [(pack("tnnn", *counts), 0) for counts in news.used]
-        waiting = [(pack("tnn", *counts), 0) for counts in news.waiting if self._version > 6]
+        waiting = [(pack("tnn", *counts), 0) for counts in news.waiting]
         if used:
             granted, rejected = sum(counts[1] for counts in news.used), sum(counts[2] for counts in news.used)
             self.count(by_page=granted + rejected, granted=granted, rejected=rejected)
@@ -769,7 +750,7 @@ class Session:
         for note in taken(self._slot_notes):
             self._send_frame(note)
         for permit, call in reports:
-            if call[0] == CANCELLED or (call[0] == ABANDONED and self._version < 7):
+            if call[0] == CANCELLED:
                 self._send(pack("nn", CANCEL, permit), functools.partial(self._note_taken, 0))
             else:
                 self._send(pack("nnnNTn", REPORT, permit, *self._fields(call)), functools.partial(self._note_taken, 1))
@@ -797,7 +778,7 @@ class Session:
 
     def _entries(self, outcomes: list[tuple[str, Call, int]]) -> list[tuple[bytes, int]]:
         """Counts and encodes outcomes that have no permit."""
-        if outcomes := [outcome for outcome in outcomes if self._tells(outcome[1])]:
+        if outcomes := [outcome for outcome in outcomes if outcome[1][0] != CANCELLED]:
             self.on_outcomes(outcomes)
         return [self._entry(*outcome) for outcome in outcomes]
 
@@ -805,15 +786,15 @@ class Session:
         return pack("tnNTnn", path, *self._fields(call), repeat), repeat
 
     def _fields(self, call: Call) -> tuple[int, int | None, str | None, int]:
-        """Returns the fields of a report. The kind carries the class names and the wait, if the agent understands that."""
+        """Returns the fields of a report. The kind carries the class names and the wait."""
         outcome, took_us, kind, origin, classes = call
         if classes is LATE:
             return outcome, took_us, CLASS_SEPARATOR.join((kind or "", *LATE)), origin
         wait = classes[-1] if classes and classes[-1].startswith(RETRY_AFTER_PREFIX) else None
         classes = classes[:-1] if wait else classes
-        if classes and self._version >= CLASSES_SINCE and (kind or outcome == TIMEOUT):
+        if classes and (kind or outcome == TIMEOUT):
             kind = CLASS_SEPARATOR.join((kind or "timeout", *classes))
-        if wait and self._version >= RETRY_AFTER_SINCE:
+        if wait:
             kind = CLASS_SEPARATOR.join((kind or "", wait))
         return outcome, took_us, kind, origin
 
@@ -823,12 +804,6 @@ class Session:
             count = counts.setdefault((path, kind), [0, 0])
             count[0], count[1] = count[0] + 1, count[1] + answered
         return [(pack("tnnn", *fallback, *count), 0) for fallback, count in counts.items()]
-
-    def _tells(self, call: Call) -> bool:
-        """Returns whether this outcome is reported for a call decided by the page."""
-        if call[4] is LATE and self._version < LATE_SINCE:
-            return False
-        return call[0] != CANCELLED and (call[0] != ABANDONED or self._version > 6)
 
     def _note_taken(self, calls: int, answer: Answer) -> None:
         if answer[0] == FAILED:

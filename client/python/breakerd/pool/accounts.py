@@ -6,17 +6,7 @@ from collections import OrderedDict
 from time import monotonic
 
 from ..base.names import SERVICES_MAX
-from ..base.wire import (
-    CONNECTIONS_SINCE,
-    ENDED_NOTE,
-    ENFORCE,
-    LOCAL_CALLS_SINCE,
-    OFF,
-    POOL_DETAILS_SINCE,
-    POOL_MARKER,
-    POOLS_SINCE,
-    pack,
-)
+from ..base.wire import ENDED_NOTE, ENFORCE, OFF, POOL_MARKER, pack
 from ..permit import covers
 from .connections import Connections
 from .local_calls import LocalCalls
@@ -29,12 +19,9 @@ class Accounts:
 
     def __init__(self, workers: int | None, *, has_local_breaker: bool) -> None:
         self.workers = workers  # The explicit size.
-        self.is_agent_old = False  # Whether the last agent did not know pools.
-        self.has_details = True  # Whether it counts requests, and keeps what pools have learned.
         self._is_enforced = workers is not None or has_local_breaker
         self._limits: dict[str, tuple[int, int]] = {}
         self._connections: dict[str, Connections] = {}  # The services' own pools.
-        self._reports_connections = False
         self.reset()
 
     def reset(self) -> None:
@@ -49,13 +36,10 @@ class Accounts:
         self._due_at = 0.0
         self._orphaned: set[Account] = set()  # Those that had calls in flight when a connection began or ended.
 
-    def connected(self, version: int) -> None:
+    def connected(self) -> None:
         """Notes a new connection, which needs all reports."""
         self.orphan_calls()
-        self.is_agent_old, self._due_at = version < POOLS_SINCE, 0.0
-        self.has_details = version >= POOL_DETAILS_SINCE
-        self.local_calls.are_supported = version >= LOCAL_CALLS_SINCE
-        self._reports_connections = version >= CONNECTIONS_SINCE
+        self._due_at = 0.0
 
     def set_service_pool(self, path: str, size: int) -> None:
         """Sets the size of the own pool of a name's service."""
@@ -87,7 +71,7 @@ class Accounts:
         if known := self._limits.get(path):
             return known
         is_wanted = self._is_enforced or path.partition("/")[0] in self._connections
-        return (ENFORCE if is_wanted and not self.is_agent_old else OFF, 0)
+        return (ENFORCE if is_wanted else OFF, 0)
 
     def set_limits(self, path: str, mode: int, max_concurrent: int, learned: tuple[int, ...] = (0, 0, 0)) -> None:
         """Takes the agent's reply to a report."""
@@ -102,7 +86,7 @@ class Accounts:
     def note_ended(self, request: int) -> None:
         """Has the agent told that the calls of a request hold no worker any more."""
         with lock[0]:
-            if self.has_details and len(self._ended) < ENDED_MAX:
+            if len(self._ended) < ENDED_MAX:
                 self._ended.add(request)
 
     def account(self, path: str, size: Size) -> Account:
@@ -175,20 +159,19 @@ class Accounts:
                 self.active = {
                     account: False for account, is_used in self.active.items() if is_used or account.held or account.sent
                 }
-            notes, self._ended = [ENDED_NOTE + pack("n", request) for request in self._ended if self.has_details], set()
+            notes, self._ended = [ENDED_NOTE + pack("n", request) for request in self._ended], set()
             # A reply does not name its pool, and each adopts only the first.
             in_order = sorted(due, key=lambda account: -account.pool.size.source)
             return notes + list(map(self._encode, in_order))
 
     def _encode(self, account: Account) -> bytes:
-        report = _report(account, self._held(account)) + _details(account) * self.has_details
-        if account.connections and self._reports_connections:
+        report = _report(account, self._held(account)) + _details(account)
+        if account.connections:
             report += pack("nn", 1, account.connections.pool.rule.size)
         return report
 
     def _held(self, account: Account) -> int:
-        is_only_local = account.pool.size.group and self.local_calls.are_supported
-        if is_only_local:
+        if account.pool.size.group:
             return self.local_calls.held[account]
         account.pool.join_scopes()
         is_of_connections = account.connections and account.connections.name.waits_since is not None

@@ -13,7 +13,6 @@ class LocalCalls:
     """Those of one client. Its methods need the lock of the pools."""
 
     def __init__(self) -> None:
-        self.are_supported = False  # By the last agent.
         self.held: Counter[Account] = Counter()  # At the last count.
         self._workers: weakref.WeakSet[Worker] = weakref.WeakSet()
         self._due_at = 0.0
@@ -21,7 +20,7 @@ class LocalCalls:
     def allow(self, account: Account, request: Request | None) -> bool:
         """Returns whether a new call may go without a permit."""
         pool = account.pool
-        if not self.are_supported or monotonic_ns() >= account.local_until:
+        if monotonic_ns() >= account.local_until:
             return False
         if pool.held >= pool.half:
             pool.reclaim()

@@ -16,5 +16,5 @@ sealed interface Attempt {
   }
 
   /** Who has refused, which decides where a rejection is counted. */
-  enum Source { AGENT, OLDER_AGENT, RESERVE, CLIENT, LOCAL_BREAKER }
+  enum Source { AGENT, RESERVE, CLIENT, LOCAL_BREAKER }
 }

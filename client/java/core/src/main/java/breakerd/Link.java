@@ -73,8 +73,8 @@ final class Link implements Agent, Connection.Listener {
   private final Warning refusal = new Warning();
   private final AtomicBoolean hasWarned = new AtomicBoolean();
 
-  /** The revision of the agent's protocol. Negative until a connection's first heartbeat. */
-  private volatile long revision = -1;
+  /** From a connection's first heartbeat to its end. */
+  private volatile boolean isConnected;
 
   private Link(BreakerClient.Options options, Tallies tallies) {
     this.tallies = tallies;
@@ -184,9 +184,6 @@ final class Link implements Agent, Connection.Listener {
     } else if (decision != null && decision.allowsAll() && !use.tally.claimConfirmation(false)) {
       Grant grant = use.tally.allowByCopy(decision, use.isTight(), loan);
       return CompletableFuture.completedFuture(new Allowed(grant, false));
-    } else if (target.isSecondAttempt() && isAvailable() && revision < Wire.WAIT_REVISION) {
-      RejectedException cause = use.tally.reject("unconfirmed", "this agent would count a refusal as a rejection");
-      return CompletableFuture.completedFuture(new Refused(cause, Source.CLIENT));
     }
     Question question =
         ask(use.tally, Protocol.acquire(use.tally.name(), 0, waiter.waitMicros(), false, ticketOf(loan), progressOf(target)));
@@ -208,9 +205,7 @@ final class Link implements Agent, Connection.Listener {
       if (!answer.text(0).equals("rejected")) {
         return new Refused(rejected, rejected.code().equals("local_breaker") ? Source.LOCAL_BREAKER : Source.CLIENT);
       }
-      long known = revision;
-      waiter.isCounted = known >= 0 && known < Wire.WAIT_REVISION;
-      return new Refused(rejected, waiter.isCounted ? Source.OLDER_AGENT : Source.AGENT);
+      return new Refused(rejected, Source.AGENT);
     }
   }
 
@@ -221,8 +216,8 @@ final class Link implements Agent, Connection.Listener {
 
   @Override
   public CompletableFuture<Void> requestWeights(WeightFeed feed, int offered) {
-    // The revision arrives before the first answer.
-    return revision < 0 && tallies.problem == null ? sync().thenCompose(answer -> subscribe(feed, offered))
+    // The first heartbeat arrives before the first answer.
+    return !isConnected && tallies.problem == null ? sync().thenCompose(answer -> subscribe(feed, offered))
         : subscribe(feed, offered);
   }
 
@@ -330,9 +325,9 @@ final class Link implements Agent, Connection.Listener {
     return mustAsk ? 0 : Selection.of(service.gate, tally, decision, sampled, blocks);
   }
 
-  /** Returns null unless the call continues its request, and the agent knows such calls. */
+  /** Returns null unless the call continues its request, and the agent is there to decide it. */
   private Progress progressOf(Service service) {
-    boolean applies = service.continued != null && revision >= Wire.SCOPE_REVISION && tallies.problem == null;
+    boolean applies = service.continued != null && tallies.problem == null;
     return applies ? service.continued.progress(service, System.nanoTime()) : null;
   }
 
@@ -400,13 +395,14 @@ final class Link implements Agent, Connection.Listener {
   }
 
   private String ticketOf(HeldSlot loan) {
-    return loan == null || revision < Wire.HOLD_REVISION ? "" : loan.ticket;
+    return loan == null ? "" : loan.ticket;
   }
 
   private Grant grantOrWaive(Gate gate, PoolShare use, HeldSlot loan, Line answer) {
     if (answer.text(0).equals("rejected")) {
-      boolean isFinal = gate == Gate.LIFTED && revision >= Wire.OWN_REVISION;
-      return !isFinal && Rejection.of(answer, 2).isWaivedBy(gate) ? use.tally.allowWaived(loan) : grant(use, loan, answer, false);
+      // The agent has already waived what it can for a lifted call.
+      boolean isWaived = gate != Gate.LIFTED && Rejection.of(answer, 2).isWaivedBy(gate);
+      return isWaived ? use.tally.allowWaived(loan) : grant(use, loan, answer, false);
     } else if (!gate.passesTrips()) {
       return grant(use, loan, answer, false);
     }
@@ -460,14 +456,20 @@ final class Link implements Agent, Connection.Listener {
     } else if (decision != null && decision.allowsAll()) {
       return tally.allowByCopy(decision, true, loan);
     }
-    String why = tallies.problem;
-    if (why != null && !hasWarned.getAndSet(true)) {
+    String why = hasWarned.get() ? null : claimWarning();
+    if (why != null) {
       String effect = tallies.localBreaker == null ? "calls are allowed unguarded" : "local breakers decide";
       LOG.log(Level.WARNING, "the breakerd agent is unavailable, so " + effect + ": " + why);
     }
     Grant grant = tally.allowUndecided(use.isTight(), isAttempt, loan);
     unguarded.incrementAndGet();
     return grant;
+  }
+
+  /** Returns the problem, unless there is none or it has been logged. */
+  private synchronized String claimWarning() {
+    String why = tallies.problem;
+    return why == null || hasWarned.getAndSet(true) ? null : why;
   }
 
   private synchronized Question ask(Tally tally, String line) {
@@ -487,9 +489,8 @@ final class Link implements Agent, Connection.Listener {
     }
   }
 
-  /** An older agent would end the connection for this verb. */
   private synchronized void watch(Tally tally) {
-    if (revision >= 1 && tally.needsWatch()) {
+    if (isConnected && tally.needsWatch()) {
       outbox.ask(Wire.line("watch", tally.name()));
     }
   }
@@ -504,7 +505,7 @@ final class Link implements Agent, Connection.Listener {
   }
 
   private synchronized void sendClaim(Tally tally) {
-    if (revision >= Wire.CLAIM_REVISION && !tally.isClaimSent && !tally.claimant.isBlank()) {
+    if (isConnected && !tally.isClaimSent && !tally.claimant.isBlank()) {
       tally.isClaimSent = true;
       outbox.ask(Wire.line("claim", tally.name(), tally.claimant));
     }
@@ -536,12 +537,12 @@ final class Link implements Agent, Connection.Listener {
       }
       case "heartbeat" -> {
         PermitWatch.sweep();
-        reports.noteHeartbeat(line.number(1));
-        ownReports.noteHeartbeat(line.number(1));
-        served.noteHeartbeat(line.number(1));
-        queues.noteHeartbeat(line.number(1));
-        outbox.noteHeartbeat(line.number(1));
-        revision = line.number(1);
+        reports.noteHeartbeat();
+        ownReports.noteHeartbeat();
+        served.noteHeartbeat();
+        queues.noteHeartbeat();
+        outbox.noteHeartbeat();
+        isConnected = true;
         tallies.all().forEach(Tally::confirmInFlight);
         tallies.all().forEach(this::watch);
         tallies.all().forEach(this::sendClaim);
@@ -559,8 +560,13 @@ final class Link implements Agent, Connection.Listener {
 
   @Override
   public synchronized void lose(String why) {
+    boolean isNews = why.equals(Wire.TOO_OLD) && !why.equals(tallies.problem);
     tallies.problem = why;
-    revision = -1;
+    isConnected = false;
+    if (isNews) {
+      // A warning about the agent's absence has not named this cause.
+      hasWarned.set(false);
+    }
     reports.noteDisconnect();
     ownReports.noteDisconnect();
     served.noteDisconnect();
@@ -585,7 +591,7 @@ final class Link implements Agent, Connection.Listener {
 
   @Override
   public boolean isAvailable() {
-    return revision >= 0 && tallies.problem == null;
+    return isConnected && tallies.problem == null;
   }
 
   @Override
@@ -604,8 +610,7 @@ final class Link implements Agent, Connection.Listener {
 
   @Override
   public PolicyKind policyKind(Service service) {
-    long known = revision;
-    return known >= 0 && known < Wire.CLAIM_REVISION ? PolicyKind.ENTRY : tallies.of(service).policyKind;
+    return tallies.of(service).policyKind;
   }
 
   @Override

@@ -5,8 +5,7 @@ package breakerd;
  */
 public enum PolicyKind {
   /**
-   * The agent's configuration file has an entry for the service. {@link FakeBreakerClient} also reports this value, and so does
-   * an agent that is too old to report the kind of policy.
+   * The agent's configuration file has an entry for the service. {@link FakeBreakerClient} also reports this value.
    */
   ENTRY,
   /** Only the agent's defaults apply, or the agent has not decided a call yet. */

@@ -1,12 +1,10 @@
 package breakerd;
 
-import breakerd.internal.base.Wire;
-
 /** Decides when the agent gets a {@code pool} line. */
 final class PoolReports {
   private final Tallies tallies;
 
-  /** Those of this connection. Zero if its agent does not know the verb. */
+  /** Those of this connection. */
   private long heartbeats;
 
   PoolReports(Tallies tallies) {
@@ -33,9 +31,8 @@ final class PoolReports {
   }
 
   /** Reports with every other heartbeat, and once more after a service has become idle. */
-  synchronized void noteHeartbeat(long revision) {
-    tallies.isAgentOlder = revision < Wire.POOL_REVISION;
-    if (tallies.isAgentOlder || heartbeats++ % 2 != 0) {
+  synchronized void noteHeartbeat() {
+    if (heartbeats++ % 2 != 0) {
       return;
     }
     for (Tally tally : tallies.all()) {

@@ -23,9 +23,6 @@ final class Tallies {
   /** Why calls do not wait for the agent. Null if they do. */
   volatile String problem;
 
-  /** Whether the last agent was too old to send limits. */
-  volatile boolean isAgentOlder;
-
   private final Map<String, Tally> byName = new ConcurrentHashMap<>();
   private final boolean isSizeExplicit;
   private volatile Server server = Server.UNKNOWN;
@@ -60,7 +57,7 @@ final class Tallies {
   }
 
   boolean expectsLimits() {
-    return problem == null && !isAgentOlder;
+    return problem == null;
   }
 
   synchronized ServiceShare serviceShare(Pool pool, String name) {
@@ -98,7 +95,7 @@ final class Tallies {
   /** Returns the mode of a service for which no agent has sent one. */
   Mode defaultMode(String name) {
     boolean isWanted = isSizeExplicit || localBreaker != null || connections.containsKey(Reserve.serviceOf(name));
-    return isWanted && !isAgentOlder ? Mode.ENFORCE : Mode.OFF;
+    return isWanted ? Mode.ENFORCE : Mode.OFF;
   }
 
   Tally of(Service service) {

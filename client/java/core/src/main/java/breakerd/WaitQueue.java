@@ -253,11 +253,11 @@ final class WaitQueue {
       Tally tally = owner.tallies.of(waiter.service);
       latest = new Refused(tally.reject("unconfirmed", "the client was closed before the agent answered"), Attempt.Source.CLIENT);
     }
-    if (!waiter.isCounted && !waiter.result.isDone()) {
+    if (!waiter.result.isDone()) {
       switch (latest.source()) {
         case AGENT -> rejected++;
         case RESERVE -> owner.poolReports.noteRejection(owner.shareOf(waiter));
-        case CLIENT, OLDER_AGENT -> owner.tallies.of(waiter.service).countRejection();
+        case CLIENT -> owner.tallies.of(waiter.service).countRejection();
         default -> {}
       }
     }

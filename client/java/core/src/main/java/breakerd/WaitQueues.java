@@ -1,7 +1,6 @@
 package breakerd;
 
 import breakerd.internal.base.Futures;
-import breakerd.internal.base.Wire;
 import java.lang.System.Logger.Level;
 import java.util.Map;
 import java.util.concurrent.CompletableFuture;
@@ -24,7 +23,7 @@ final class WaitQueues {
   private final Map<Key, WaitQueue> queues = new ConcurrentHashMap<>();
   private final AtomicBoolean hasWarned = new AtomicBoolean();
 
-  /** Whether the connected agent knows the verb {@code waiting}. */
+  /** Whether an agent is connected. */
   private boolean takesReports;
 
   record Key(String service, boolean isJob) {}
@@ -75,9 +74,9 @@ final class WaitQueues {
     }
   }
 
-  void noteHeartbeat(long revision) {
+  void noteHeartbeat() {
     synchronized (this) {
-      if (takesReports || revision < Wire.WAIT_REVISION) {
+      if (takesReports) {
         return;
       }
       takesReports = true;

@@ -39,9 +39,6 @@ final class Waiter {
   Worker worker;
   Future<?> expiry;
 
-  /** Whether an older agent has counted one of its attempts as a rejection. */
-  boolean isCounted;
-
   private final long arrived = System.nanoTime();
 
   /** An interruption of the wait, for methods that cannot throw a checked exception. */

@@ -28,8 +28,6 @@ import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.Timeout;
 import org.junit.jupiter.api.io.TempDir;
-import org.junit.jupiter.params.ParameterizedTest;
-import org.junit.jupiter.params.provider.ValueSource;
 
 /** Calls that choose their instance. */
 @Timeout(60)
@@ -48,8 +46,8 @@ class ChoiceTest {
     return client.service("pay");
   }
 
-  private Service connect(int revision, String weights) throws IOException {
-    agent = new ScriptedAgent(directory.resolve("a"), revision);
+  private Service connect(String weights) throws IOException {
+    agent = new ScriptedAgent(directory.resolve("a"));
     agent.mayRetry = true;
     agent.weights = weights;
     agent.slots.release(10);
@@ -77,7 +75,7 @@ class ChoiceTest {
 
   @Test
   void theFirstChoiceAwaitsTheWeightsWithoutBlockingAnEventLoop() throws Exception {
-    Service pay = connect(5, "");
+    Service pay = connect("");
     client.flush();
     agent.unanswered = "choosing.*|sync";
     CompletableFuture<String> chosen = chooseOnLoop(pay);
@@ -92,7 +90,7 @@ class ChoiceTest {
   @Test
   void subscriptionsAreRenewedAndExpire() {
     Outbox outbox = new Outbox();
-    outbox.noteHeartbeat(5);
+    outbox.noteHeartbeat();
     WeightFeed feed = new WeightFeed("pay", outbox);
     assertNotNull(feed.offer(2, 0));
     List.of(2, 4, 3).forEach(length -> assertNull(feed.offer(length, 0)));
@@ -100,13 +98,13 @@ class ChoiceTest {
     assertNotNull(feed.offer(1, TimeUnit.SECONDS.toNanos(55)));
     assertEquals("2431", outbox.take(Outbox.Discard.NONE).replaceAll("\\D", ""));
     outbox.noteDisconnect();
-    outbox.noteHeartbeat(5);
+    outbox.noteHeartbeat();
     assertNotNull(feed.offer(1, TimeUnit.SECONDS.toNanos(55)));
   }
 
   @Test
   void anInnerFailureNamesItsInstanceBeforeItsReport() throws IOException {
-    Service pay = connect(5, "weights pay 0 0 0");
+    Service pay = connect("weights pay 0 0 0");
     String url = "http://user:secret@a/";
     assertEquals(url, pay.choose(List.of(url), entry -> pay.execute(() -> refuse(entry), ChoiceTest::describe)));
     client.flush();
@@ -116,7 +114,7 @@ class ChoiceTest {
 
   @Test
   void hangingCallsAreOverdueOnceAndRepelOthers() throws Exception {
-    Service pay = connect(5, "weights pay 0 1000 0");
+    Service pay = connect("weights pay 0 1000 0");
     CompletableFuture<String> hanging = new CompletableFuture<>();
     pay.chooseAsync(List.of("a"), entry -> hanging);
     await(() -> !agent.lines("overdue pay a 1").isEmpty());
@@ -130,8 +128,8 @@ class ChoiceTest {
   }
 
   @Test
-  void anOlderAgentGuardsEachInstanceAndOneThatRejectsIsSkipped() throws Exception {
-    Service pay = connect(4, "");
+  void guardedInstanceThatRejectsIsSkipped() throws Exception {
+    Service pay = connect("weights pay 1 0 0");
     List<BreakerEvent> events = new ArrayList<>();
     client.listen(events::add);
     agent.openEndpoints = "pay/a";
@@ -142,12 +140,11 @@ class ChoiceTest {
     agent.openEndpoints = "pay/.";
     assertEquals("failure_rate", pay.choose(BOTH, entry -> entry, ChoiceTest::describe));
     assertEquals(1, events.size());
-    assertEquals(List.of(), agent.lines("cho.*"));
   }
 
   @Test
   void waitingCallsTakeAnyInstanceThatReturns() throws Exception {
-    Service pay = connect(5, "weight pay a 0 0 1\nweight pay b 0 0 1\nweights pay 0 0 0");
+    Service pay = connect("weight pay a 0 0 1\nweight pay b 0 0 1\nweights pay 0 0 0");
     agent.openEndpoints = "pay/.";
     List<String> reused = new ArrayList<>(BOTH);
     final CompletableFuture<String> chosen = pay.withWait(LONG).chooseInOrderAsync(reused, entry -> completedFuture(entry));
@@ -160,7 +157,7 @@ class ChoiceTest {
 
   @Test
   void retriesPreferAnotherInstanceUnlessItIsFarWorse() throws IOException {
-    Service pay = connect(5, "weight pay sick 1 1 0\nweights pay 0 0 0");
+    Service pay = connect("weight pay sick 1 1 0\nweights pay 0 0 0");
     for (int made = 0; made < 20; made++) {
       String failed = pay.choose(BOTH, ChoiceTest::refuse, ChoiceTest::describe);
       assertNotEquals(failed, CompletableFuture.supplyAsync(() -> pay.choose(BOTH, entry -> entry)).join());
@@ -172,7 +169,7 @@ class ChoiceTest {
 
   @Test
   void anInstanceThatIsOutIsTheLastResortOfBalancersThatMakeTests() throws IOException {
-    Service pay = connect(7, "out pay a\nweight pay forced 0 0 1\nweights pay 0 0 0");
+    Service pay = connect("out pay a\nweight pay forced 0 0 1\nweights pay 0 0 0");
     for (int made = 0; made < 20; made++) {
       assertEquals("b", pay.choose(BOTH, entry -> entry));
     }
@@ -183,18 +180,17 @@ class ChoiceTest {
     assertEquals(Set.copyOf(BOTH), Stream.generate(() -> route.pickInTurn(BOTH, () -> {}).get()).limit(2).collect(toSet()));
   }
 
-  @ParameterizedTest
-  @ValueSource(ints = {6, 7})
-  void firstChoiceTestsAvoidedInstanceAndReportsItIfSupported(int revision) throws IOException {
-    Service pay = connect(revision, "out pay a\ntest pay a\ntest pay b\nweights pay 0 0 0");
+  @Test
+  void firstChoiceTestsAvoidedInstanceAndReportsIt() throws IOException {
+    Service pay = connect("out pay a\ntest pay a\ntest pay b\nweights pay 0 0 0");
     assertEquals(List.of("a", "b", "b"), Stream.generate(() -> pay.choose(BOTH, entry -> entry)).limit(3).toList());
     client.flush();
-    assertEquals(revision == 7 ? List.of("testing pay a") : List.of(), agent.lines("testing .*"));
+    assertEquals(List.of("testing pay a"), agent.lines("testing .*"));
   }
 
   @Test
   void orderedRetriedAndRejectedCallsLeaveATestToTheNext() throws IOException {
-    Service pay = connect(7, "out pay a\ntest pay a\nweights pay 0 0 0");
+    Service pay = connect("out pay a\ntest pay a\nweights pay 0 0 0");
     assertEquals("b", pay.chooseInOrder(List.of("b", "a"), entry -> entry));
     pay.choose(List.of("c"), ChoiceTest::refuse, ChoiceTest::describe);
     assertEquals("b", pay.choose(BOTH, entry -> entry));

@@ -138,7 +138,7 @@ class EarnedRetriesTest {
   @ParameterizedTest
   @CsvSource({"closed, 0, 1, 20", "closed, 0, 3, 2", "closed, 3, 3, 0", "ramping, 0, 1, 0"})
   void resilience4jRetriesWhileThatHelps(String state, int even, int odd, int retried, @TempDir Path directory) throws Exception {
-    ScriptedAgent agent = new ScriptedAgent(directory.resolve("a"), 5);
+    ScriptedAgent agent = new ScriptedAgent(directory.resolve("a"));
     agent.slots.release();
     try (var client = BreakerClient.create(new BreakerClient.Options(directory.resolve("a"), Duration.ofSeconds(30), "", ""))) {
       Service pay = client.service("pay");

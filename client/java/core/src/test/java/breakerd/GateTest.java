@@ -12,8 +12,6 @@ import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.Timeout;
 import org.junit.jupiter.api.io.TempDir;
-import org.junit.jupiter.params.ParameterizedTest;
-import org.junit.jupiter.params.provider.ValueSource;
 
 /** Which calls pass a trip, and what the agent learns of them. */
 @Timeout(60)
@@ -23,8 +21,8 @@ class GateTest {
   private ScriptedAgent agent;
   private BreakerClient client;
 
-  private Service connect(int revision) throws IOException {
-    agent = new ScriptedAgent(directory.resolve("a"), revision);
+  private Service connect() throws IOException {
+    agent = new ScriptedAgent(directory.resolve("a"));
     client = BreakerClient.create(new BreakerClient.Options(directory.resolve("a"), Duration.ofSeconds(30), "", ""));
     client.flush();
     Service pay = client.service("pay");
@@ -51,7 +49,7 @@ class GateTest {
 
   @Test
   void outerPermitCoversTenFailuresInARowAfterATrip() throws Exception {
-    Service pay = connect(4);
+    Service pay = connect();
     Service job = pay.withWait(Duration.ofHours(1));
     pay.execute(() -> {
       decide("d2 0 5000000 0 none 0 pay open");
@@ -72,7 +70,7 @@ class GateTest {
 
   @Test
   void forcedOpenRejectsInnerAndLiftedCalls() throws Exception {
-    Service pay = connect(4);
+    Service pay = connect();
     pay.execute(() -> {
       decide("d2 0  0 none 0 pay forced_open");
       return assertThrows(RejectedException.class, pay::acquire);
@@ -93,19 +91,8 @@ class GateTest {
   }
 
   @Test
-  void olderAgentRejectsLiftedCallsOnlyForLimits() throws Exception {
-    Service lifted = connect(3).lifted();
-    decide("d2 0  0 none 0 pay open");
-    lifted.acquire().report(Outcome.SUCCESS);
-    agent.refusal = "rejected  pay open max_concurrent own  full";
-    assertThrows(RejectedException.class, lifted::acquire);
-    agent.refusal = "rejected  pay open rate_limited own  reached";
-    assertThrows(RejectedException.class, lifted::acquire);
-  }
-
-  @Test
   void callAsksAfterTenFailuresInARow() throws Exception {
-    Service pay = connect(4);
+    Service pay = connect();
     fail(pay, 9);
     pay.acquire().report(Outcome.SUCCESS);
     fail(pay, 10);
@@ -114,16 +101,15 @@ class GateTest {
     assertEquals(List.of("pay"), agent.fields("acquire", 1));
   }
 
-  @ParameterizedTest
-  @ValueSource(ints = {3, 4})
-  void ownBreakersOfAServiceAreReportedTogether(int revision) throws Exception {
-    Service pay = connect(revision);
+  @Test
+  void ownBreakersOfAServiceAreReportedTogether() throws Exception {
+    Service pay = connect();
     List<OwnBreaker> breakers = List.of(pay.ownBreaker(), pay.ownBreaker());
     breakers.forEach(breaker -> breaker.setRejecting(true));
     breakers.forEach(OwnBreaker::countRejection);
     breakers.forEach(OwnBreaker::close);
     client.flush();
-    assertEquals(revision == 4 ? "10" : "", String.join("", agent.fields("own", 2)).replaceAll("1+", "1"));
-    assertEquals(revision == 4 ? 2 : 0, agent.sum("own", 3));
+    assertEquals("10", String.join("", agent.fields("own", 2)).replaceAll("1+", "1"));
+    assertEquals(2, agent.sum("own", 3));
   }
 }

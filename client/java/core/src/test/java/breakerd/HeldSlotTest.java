@@ -18,8 +18,6 @@ import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.Timeout;
 import org.junit.jupiter.api.io.TempDir;
-import org.junit.jupiter.params.ParameterizedTest;
-import org.junit.jupiter.params.provider.ValueSource;
 
 /** Nested guards under {@code max_concurrent: 1}. */
 @Timeout(60)
@@ -40,8 +38,8 @@ class HeldSlotTest {
     return client.service("db");
   }
 
-  private Service connect(int revision) throws IOException {
-    agent = new ScriptedAgent(directory.resolve("a"), revision);
+  private Service connect() throws IOException {
+    agent = new ScriptedAgent(directory.resolve("a"));
     agent.mayRetry = true;
     agent.slots.release();
     return start();
@@ -64,15 +62,13 @@ class HeldSlotTest {
     await(() -> tallies.all().stream().allMatch(tally -> tally.takenSlots.get() == 0));
   }
 
-  @ParameterizedTest
-  @ValueSource(ints = {4, 5})
-  void eachLevelHoldsItsPermitIfTheAgentCan(int revision) throws IOException {
-    Service db = connect(revision);
+  @Test
+  void eachLevelHoldsItsPermit() throws IOException {
+    Service db = connect();
     Service query = client.service("db/q");
     db.execute(() -> query.execute(() -> query.execute(() -> 1) + query.execute(() -> 2)));
-    assertEquals(revision == 4
-        ? List.of("acquire db 0", "report db p1", "acquire db/q 1000000", "report db/q p2", "acquire db/q 0", "report db/q p3")
-        : List.of("acquire db 0", "hold db p1", "report db p1", "acquire db/q 1000000 0 0 p1", "hold db/q p2", "report db/q p2",
+    assertEquals(
+        List.of("acquire db 0", "hold db p1", "report db p1", "acquire db/q 1000000 0 0 p1", "hold db/q p2", "report db/q p2",
             "acquire db/q 0 0 0 p2", "report db/q p3", "release db/q p2", "release db p1"), conversation());
   }
 
@@ -120,7 +116,7 @@ class HeldSlotTest {
 
   @Test
   void rollbackDisplacesAnUnansweredAttempt() throws Exception {
-    Service db = connect(5);
+    Service db = connect();
     Permit outer = db.acquire();
     agent.isOpen = true;
     Permit first = outer.run(db::acquire);
@@ -141,7 +137,7 @@ class HeldSlotTest {
 
   @Test
   void droppedPermitReleasesItsSlot() throws Exception {
-    Service db = connect(5);
+    Service db = connect();
     db.acquire().run(db::acquire).report(Outcome.TIMEOUT);
     Conditions.collectUntil(() -> conversation().contains("release db p1"));
     assertEquals(List.of("acquire db 0", "hold db p1", "report db p1", "release db p1"), conversation());

@@ -45,11 +45,11 @@ class LinkTest {
   private SocketChannel agent;
   private BufferedReader lines;
 
-  private Service connect(Duration deadline) throws IOException {
+  private Service connect(Duration deadline) throws Exception {
     return connect(deadline, 0);
   }
 
-  private Service connect(Duration deadline, int workers) throws IOException {
+  private Service connect(Duration deadline, int workers) throws Exception {
     Path socket = directory.resolve("a");
     try (ServerSocketChannel server = ServerSocketChannel.open(StandardProtocolFamily.UNIX)) {
       server.bind(UnixDomainSocketAddress.of(socket));
@@ -58,8 +58,9 @@ class LinkTest {
       agent = server.accept();
     }
     lines = new BufferedReader(Channels.newReader(agent, StandardCharsets.ISO_8859_1));
-    send("BRKD\2\200\0\0heartbeat");
+    send("BRKD\2\200\0\0heartbeat 8");
     assertEquals(8, lines.skip(8));
+    Conditions.await(client::isAgentAvailable);
     keepAlive();
     return client.service("pay");
   }
@@ -78,11 +79,12 @@ class LinkTest {
     agent.write(StandardCharsets.ISO_8859_1.encode(line.replace(' ', '\t') + "\n"));
   }
 
+  /** Skips the lines that are sent in passing, unless it expects one of them. */
   private String expect(String start) throws IOException {
     String line;
     do {
       line = lines.readLine().replace('\t', ' ');
-    } while (line.startsWith("used") || line.startsWith("caller"));
+    } while (line.matches("(used|caller|pool|lag) .*") && !line.startsWith(start));
     assertTrue(line.startsWith(start), line);
     return line;
   }
@@ -161,41 +163,25 @@ class LinkTest {
   @Test
   void firstCallAfterRetryHintAsksAgent() throws Exception {
     Service pay = connect(Duration.ofSeconds(30));
-    pay.claim("cart");
     pay.knownState();
-    send("heartbeat 2");
     expect("watch pay");
-    send("decision pay t 0  0 none 0 pay open failure_rate own 1 down\nheartbeat 3");
-    expect("claim pay cart");
+    send("decision pay t 0  0 none 0 pay open failure_rate own 1 down");
+    Conditions.await(() -> pay.knownState() == State.OPEN);
     assertFalse(pay.acquireAsync().isDone());
     Throwable next = assertThrows(ExecutionException.class, pay.acquireAsync()::get).getCause();
     assertEquals("failure_rate", assertInstanceOf(RejectedException.class, next).code());
   }
 
   @Test
-  void olderAgentGetsNoWatch() throws Exception {
-    Service pay = connect(Duration.ofSeconds(30));
-    assertEquals(State.UNKNOWN, pay.knownState());
-    pay.acquireAsync();
-    expect("acquire pay");
-    send("heartbeat 1");
-    expect("watch pay");
-    send("forget pay\nheartbeat 1");
-    expect("watch pay");
-  }
-
-  @Test
-  void claimAndKindOfPolicyNeedRevisionThree() throws Exception {
+  void claimsAndKindsOfPolicyAreExchangedAndAForgottenServiceIsWatched() throws Exception {
     Service pay = connect(Duration.ofSeconds(30));
     pay.claim("cart");
-    pay.knownState();
-    send("heartbeat 2");
-    expect("watch pay");
-    assertEquals(PolicyKind.ENTRY, pay.policyKind());
-    send("decision pay t 1000000  1 none 0 pay closed  own   0 1\nheartbeat 3");
     expect("claim pay cart");
-    assertEquals(PolicyKind.SHADOW, pay.policyKind());
-    send("forget pay\nheartbeat 3");
+    assertEquals(State.UNKNOWN, pay.knownState());
+    expect("watch pay");
+    send("decision pay t 1000000  1 none 0 pay closed  own   0 1");
+    Conditions.await(() -> pay.policyKind() == PolicyKind.SHADOW);
+    send("forget pay\nheartbeat 8");
     expect("watch pay");
     client.service("tax").claim("x".repeat(201));
     expect("claim tax " + "x".repeat(66));
@@ -206,7 +192,7 @@ class LinkTest {
     Service pay = connect(Duration.ofSeconds(30));
     CompletableFuture<Permit> granted = pay.acquireAsync();
     expect("acquire pay");
-    send("heartbeat 2");
+    send("heartbeat 8\nheartbeat 8");
     expect("pool pay 10000 default 0 0 1 0 0 0 0 0");
     send("limits pay enforce 1\ngranted  p1 1000000  1");
     Permit held = granted.get();
@@ -221,13 +207,12 @@ class LinkTest {
   void newProcessAdoptsWhatTheAgentKnows() throws Exception {
     Service pay = connect(Duration.ofSeconds(30), 3).withoutBreaker();
     List<Permit> permits = List.of(pay.acquire(), pay.acquire());
-    send("heartbeat 2");
+    send("heartbeat 8\nheartbeat 8");
     expect("pool pay 3 option 0 0 2 0 0 0 0 0");
-    Conditions.await(client::isAgentAvailable);
     long began = System.nanoTime();
     pay.acquire().report(Outcome.CANCELLED);
     assertTrue(System.nanoTime() - began >= 250_000_000);
-    send("limits pay enforce 0 50 60000000 7\nheartbeat 2\nheartbeat 2");
+    send("limits pay enforce 0 50 60000000 7\nheartbeat 8\nheartbeat 8");
     expect("pool pay 3 option 0 0 2 0 0 50 60000000 7");
     CompletableFuture<Permit> waiting = pay.acquireAsync();
     assertFalse(waiting.isDone());

@@ -58,7 +58,7 @@ class PoolTest {
     RejectedException rejected = assertThrows(RejectedException.class, pay::acquire);
     assertEquals(List.of("pool_full", "closed", "slow calls hold 6 of 8 workers, and the rest are reserved"),
         List.of(rejected.code(), rejected.state(), rejected.reason()));
-    tallies.isAgentOlder = true;
+    share.tally.limits = new Limits(Mode.OFF, 0);
     held.add(pay.acquire());
     share.tally.limits = new Limits(Mode.SHADOW, 0);
     held.add(pay.acquire());

@@ -76,8 +76,8 @@ class RepeatTest {
     pay = client.service("pay").repeatable();
   }
 
-  private void connect(int revision, int slots) throws IOException {
-    agent = new ScriptedAgent(directory.resolve("a"), revision);
+  private void connect(int slots) throws IOException {
+    agent = new ScriptedAgent(directory.resolve("a"));
     agent.mayRetry = true;
     agent.weights = EQUAL;
     agent.slots.release(slots);
@@ -139,20 +139,12 @@ class RepeatTest {
 
   @Test
   void failuresAreRepeatedOnlyWithTheOption() throws IOException {
-    connect(6, 9);
+    connect(9);
     assertEquals("fallback", callInOrder(client.service("pay")));
     assertEquals("fallback", callInOrder(pay.withoutBreaker()));
     assertEquals("b", pay.execute(() -> callInOrder(pay.withWait(LONG))));
     assertEquals(List.of("failure", "failure", "success"), reported());
     assertEquals(List.of("repeated pay failed 1"), agent.lines("repeated.*"));
-  }
-
-  @Test
-  void olderAgentsGetNoReport() throws IOException {
-    connect(5, 9);
-    assertEquals("b", callInOrder(pay));
-    client.flush();
-    assertEquals(List.of(), agent.lines("repeated.*"));
   }
 
   @Test
@@ -209,7 +201,7 @@ class RepeatTest {
 
   @Test
   void secondAttemptsNeedAnotherHealthyInstanceAndClosedBreaker() throws IOException {
-    connect(6, 9);
+    connect(9);
     assertThrows(ConnectException.class, () -> pay.chooseInOrder(List.of("a", "a", "http://a"), this::refuseAtA));
     push("weight pay b 1000000 1 0\n" + EQUAL);
     assertEquals("c", callInOrder(pay));
@@ -221,7 +213,7 @@ class RepeatTest {
 
   @Test
   void trialsOfFailingEntriesAreRepeatedOnlyAfterFailure() throws Exception {
-    connect(6, 9);
+    connect(9);
     agent.weights = "weight pay a 1000000 1 0\n" + EQUAL;
     learnLatency();
     second.complete("b");
@@ -235,7 +227,7 @@ class RepeatTest {
 
   @Test
   void jobsSpendBothBudgets() throws IOException {
-    connect(6, 9);
+    connect(9);
     assertEquals("b", callInOrder(pay.withWait(LONG)));
     assertEquals(9, spendBudget());
     assertEquals("b", callInOrder(pay.withWait(LONG)));
@@ -248,7 +240,7 @@ class RepeatTest {
 
   @Test
   void anOvertakenAttemptCountsOnlyAgainstItsInstance() throws Exception {
-    connect(6, 9);
+    connect(9);
     // A choice that awaits the weights would return the outer guard's permit as cancelled.
     new Choice(pay, ALL, true).weights().join();
     learnLatency();
@@ -270,7 +262,7 @@ class RepeatTest {
 
   @Test
   void losingSecondAttemptsCountNothing() throws Exception {
-    connect(6, 9);
+    connect(9);
     CompletableFuture<Object> result = startBoth();
     first.complete("a");
     assertEquals("a", result.get());
@@ -321,7 +313,7 @@ class RepeatTest {
 
   @Test
   void refusalsAreSilentAndFree() throws Exception {
-    connect(6, 1);
+    connect(1);
     List<BreakerEvent> events = new CopyOnWriteArrayList<>();
     client.listen(events::add);
     learnLatency();
@@ -339,7 +331,7 @@ class RepeatTest {
 
   @Test
   void secondAttemptsDoNotPassWaitingCalls() throws Exception {
-    connect(6, 1);
+    connect(1);
     CompletableFuture<Object> result = pay.chooseInOrderAsync(ALL, this::pending, error -> completedFuture("fallback"));
     agent.isOpen = true;
     pay.withWait(LONG).acquireAsync();

@@ -30,8 +30,8 @@ class RequestScopeTest {
   private ScriptedAgent agent;
   private BreakerClient client = new FakeBreakerClient();
 
-  private Service connect(int revision) throws IOException {
-    agent = new ScriptedAgent(directory.resolve("a"), revision);
+  private Service connect() throws IOException {
+    agent = new ScriptedAgent(directory.resolve("a"));
     agent.mayRetry = true;
     agent.slots.release(10);
     client = BreakerClient.create(new BreakerClient.Options(directory.resolve("a"), Duration.ofSeconds(30), "", ""));
@@ -58,7 +58,7 @@ class RequestScopeTest {
 
   @Test
   void agentDecidesTheCallsThatTheCopyWouldReject() throws IOException {
-    Service pay = connect(5);
+    Service pay = connect();
     pay.execute(() -> 1);
     decide("ramping", 1);
     pay.execute(() -> 1);
@@ -73,18 +73,9 @@ class RequestScopeTest {
   }
 
   @Test
-  void scopeChangesNothingWithAnOlderAgent() throws IOException {
-    Service pay = connect(4);
-    pay.execute(() -> 1);
-    assertFalse(continues(pay));
-    decide("ramping", 1);
-    assertEquals("ramp", assertThrows(RejectedException.class, pay::acquire).code());
-  }
-
-  @Test
   void onlyAnAnswerToTheSameClientBeginsTheRequest() throws IOException {
     client.service("pay").execute(() -> 1);
-    Service pay = connect(5);
+    Service pay = connect();
     pay.execute(() -> pay.execute(() -> {
       throw new IOException();
     }, error -> "fallback"));
@@ -96,7 +87,7 @@ class RequestScopeTest {
 
   @Test
   void responseBeginsTheRequestBeforeItsBodyEnds() throws IOException {
-    Service pay = connect(5);
+    Service pay = connect();
     Permit download = pay.acquire();
     download.responded();
     assertTrue(continues(pay));
@@ -105,7 +96,7 @@ class RequestScopeTest {
 
   @Test
   void successAfterTheTimeoutBeginsNoRequest() throws Exception {
-    Service pay = connect(5);
+    Service pay = connect();
     pay.state();
     agent.send("decision pay d1 1000000 1000 1 none 1 pay closed  own");
     client.flush();
@@ -118,7 +109,7 @@ class RequestScopeTest {
 
   @Test
   void fiftyCallsContinueWhetherOrNotTheyAsk() throws IOException {
-    Service pay = connect(5);
+    Service pay = connect();
     pay.execute(() -> 1);
     decide("closed", 1_000_000);
     for (int call = 0; call < 49; call++) {
@@ -132,7 +123,7 @@ class RequestScopeTest {
 
   @Test
   void scopeIsJoinedAndCarriedUntilItEnds() throws IOException {
-    Service pay = connect(5);
+    Service pay = connect();
     pay.execute(() -> 1);
     RequestScope.open().close();
     Executor carrying = EnclosingGuards.current().around(NEW_THREAD);
@@ -146,7 +137,7 @@ class RequestScopeTest {
 
   @Test
   void detachedScopeInheritsNothingAndSpansCallbacks() throws IOException {
-    Service pay = connect(5);
+    Service pay = connect();
     pay.execute(() -> 1);
     try (RequestScope served = RequestScope.detached()) {
       for (int callback = 0; callback < 2; callback++) {
@@ -162,7 +153,7 @@ class RequestScopeTest {
 
   @Test
   void waitingCallMakesItsFirstAttemptAheadOfTheQueue() throws Exception {
-    Service pay = connect(5).withWait(Duration.ofHours(1));
+    Service pay = connect().withWait(Duration.ofHours(1));
     pay.execute(() -> 1);
     agent.isOpen = true;
     NEW_THREAD.execute(pay::acquireAsync);

@@ -38,17 +38,17 @@ final class ScriptedAgent {
   private volatile SocketChannel channel;
   private int permits;
 
-  ScriptedAgent(Path socket, int revision) throws IOException {
+  ScriptedAgent(Path socket) throws IOException {
     ServerSocketChannel server = ServerSocketChannel.open(StandardProtocolFamily.UNIX).bind(UnixDomainSocketAddress.of(socket));
     Threads.daemon("agent", new FutureTask<Void>(() -> {
       try (server) {
         channel = server.accept();
       }
-      send("BRKD\2\200\0\0heartbeat " + revision);
+      send("BRKD\2\200\0\0heartbeat 8");
       Threads.daemon("answers", new FutureTask<>(this::answer)).start();
       while (true) {
         Thread.sleep(500);
-        send("heartbeat " + revision);
+        send("heartbeat 8");
       }
     })).start();
   }

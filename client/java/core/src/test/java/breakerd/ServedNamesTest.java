@@ -18,19 +18,19 @@ class ServedNamesTest {
   @TempDir Path directory;
 
   @Test
-  void everyConnectionThatKnowsTheVerbGetsTheFirstValidNamesOnce() throws Exception {
+  void everyConnectionGetsTheFirstValidNamesOnce() throws Exception {
     Path socket = directory.resolve("a");
     List<String> expected = IntStream.range(0, 64).mapToObj(index -> "shop.S" + index).sorted().toList();
     try (BreakerClient client = BreakerClient.create(new BreakerClient.Options(socket, Duration.ofSeconds(30), "", ""))) {
       client.serves("two\nlines");
       client.serves("shop.S0");
-      for (int revision : List.of(5, 4, 5)) {
+      for (int connection = 0; connection < 2; connection++) {
         Files.deleteIfExists(socket);
-        ScriptedAgent agent = new ScriptedAgent(socket, revision);
+        ScriptedAgent agent = new ScriptedAgent(socket);
         Conditions.await(client::isAgentAvailable);
         IntStream.range(0, 70).forEach(index -> client.serves("shop.S" + index));
         assertTrue(client.flush());
-        assertEquals(revision == 5 ? expected : List.of(), agent.fields("serves", 1).stream().sorted().toList());
+        assertEquals(expected, agent.fields("serves", 1).stream().sorted().toList());
         agent.stop();
         Conditions.await(() -> !client.isAgentAvailable());
       }

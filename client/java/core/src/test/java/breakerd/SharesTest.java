@@ -28,7 +28,7 @@ class SharesTest {
   private ScriptedAgent agent;
 
   private void connect(String weights) throws IOException {
-    agent = new ScriptedAgent(directory.resolve("a"), 5);
+    agent = new ScriptedAgent(directory.resolve("a"));
     agent.weights = weights;
     client = BreakerClient.create(new BreakerClient.Options(directory.resolve("a"), Duration.ofSeconds(30), "", ""));
     client.flush();

@@ -39,7 +39,7 @@ class StalledStreamsTest {
 
   @BeforeEach
   void learn() throws IOException {
-    agent = new ScriptedAgent(directory.resolve("a"), 7);
+    agent = new ScriptedAgent(directory.resolve("a"));
     agent.mayRetry = true;
     agent.slots.release();
     var options = new BreakerClient.Options(directory.resolve("a"), Duration.ofSeconds(30), "", "");

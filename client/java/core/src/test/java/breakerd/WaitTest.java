@@ -47,9 +47,9 @@ class WaitTest {
   private ScriptedAgent agent;
   private BreakerClient client = new FakeBreakerClient();
 
-  private Service connect(int revision, int workers) throws IOException {
+  private Service connect(int workers) throws IOException {
     Path socket = directory.resolve("a");
-    agent = new ScriptedAgent(socket, revision);
+    agent = new ScriptedAgent(socket);
     client = BreakerClient.create(new BreakerClient.Options(socket, Duration.ofSeconds(30), "", ""), null, workers)
         .withWait(ChronoUnit.FOREVER.getDuration());
     client.listen(events::add);
@@ -88,7 +88,7 @@ class WaitTest {
 
   @Test
   void callsLeaveInOrderAndCancelledOnesAreInvisible() throws Exception {
-    List<CompletableFuture<Boolean>> calls = queue(connect(4, 0), 6);
+    List<CompletableFuture<Boolean>> calls = queue(connect(0), 6);
     calls.get(0).cancel(false);
     calls.get(3).completeExceptionally(new TimeoutException());
     awaitQueued(4);
@@ -103,7 +103,7 @@ class WaitTest {
 
   @Test
   void expiredCallGetsOneRejection() throws Exception {
-    Service pay = connect(4, 0).withWait(SHORT);
+    Service pay = connect(0).withWait(SHORT);
     long began = System.nanoTime();
     CompletableFuture<Permit> other = pay.acquireAsync();
     RejectedException rejected = assertThrows(RejectedException.class, pay::acquire);
@@ -116,7 +116,7 @@ class WaitTest {
 
   @Test
   void interruptionEndsTheWaitWithoutFallback() throws Exception {
-    Service pay = connect(4, 0);
+    Service pay = connect(0);
     FutureTask<String> call = new FutureTask<>(() -> pay.call(() -> "sent", error -> "fallback"));
     Thread caller = Threads.daemon("caller", call);
     caller.start();
@@ -134,7 +134,7 @@ class WaitTest {
   @Test
   void callersDeadlineAfterWaitIsNoTimeout() throws Exception {
     CompletableFuture<Object> hanging = new CompletableFuture<>();
-    CompletableFuture<Object> result = connect(4, 0).callAsync(() -> hanging);
+    CompletableFuture<Object> result = connect(0).callAsync(() -> hanging);
     awaitQueued(1);
     agent.slots.release();
     await(() -> hanging.getNumberOfDependents() > 0);
@@ -147,7 +147,7 @@ class WaitTest {
 
   @Test
   void lossOfTheAgentReleasesCallsGradually() throws Exception {
-    List<CompletableFuture<Boolean>> calls = queue(connect(4, 0), 11);
+    List<CompletableFuture<Boolean>> calls = queue(connect(0), 11);
     long began = System.nanoTime();
     agent.stop();
     calls.get(10).get();
@@ -156,18 +156,16 @@ class WaitTest {
   }
 
   @Test
-  void olderAgentGetsNoReportAndItsPoolWaitIsHidden() throws Exception {
-    Service pay = connect(3, 0);
-    assertEquals("failure_rate", rejectionOf(pay.withWait(SHORT).acquireAsync()).code());
+  void poolWaitIsHiddenAndCountedByThePool() throws Exception {
+    Service pay = connect(0);
     agent.refusal = "rejected  pay closed pool_wait own 1000";
     assertEquals("pool_full", rejectionOf(pay.withWait(SHORT).acquireAsync()).code());
     assertEquals(List.of(0L, 0L, 1L), rejections());
-    assertEquals(List.of(), agent.fields("waiting", 1));
   }
 
   @Test
   void localLimitCountsOnlyTheFinalRejection() throws Exception {
-    Service pay = connect(4, 0).withoutBreaker();
+    Service pay = connect(0).withoutBreaker();
     Permit held = pay.acquire();
     client.flush();
     agent.send("limits pay enforce 1");
@@ -181,7 +179,7 @@ class WaitTest {
 
   @Test
   void reserveHoldsBackAttemptsAndCountsWaiters() throws Exception {
-    Service pay = connect(4, 9).withoutBreaker();
+    Service pay = connect(9).withoutBreaker();
     List<Permit> held = Stream.generate(pay::acquire).limit(7).toList();
     client.flush();
     agent.send("limits pay enforce 0 100 1000 0");
@@ -198,7 +196,7 @@ class WaitTest {
 
   @Test
   void outerGuardGivesUpTheSlotThatAnInnerCallWaitsFor() throws Exception {
-    Service pay = connect(4, 0);
+    Service pay = connect(0);
     agent.slots.release();
     pay.call(() -> {
       Permit borrower = pay.acquire();
@@ -212,7 +210,7 @@ class WaitTest {
 
   @Test
   void eventLoopIsNotBlocked() throws Exception {
-    Service pay = connect(4, 0);
+    Service pay = connect(0);
     FutureTask<Future<String>> task = new FutureTask<>(() -> {
       assertThrows(RejectedException.class, pay::acquire);
       return pay.callAsync(() -> completedFuture("sent"));
@@ -225,7 +223,7 @@ class WaitTest {
 
   @Test
   void fullOrClosedClientRejects() throws Exception {
-    List<CompletableFuture<Boolean>> calls = queue(connect(4, 0), WaitQueues.CALLS_MAX + 1);
+    List<CompletableFuture<Boolean>> calls = queue(connect(0), WaitQueues.CALLS_MAX + 1);
     assertEquals("failure_rate", rejectionOf(calls.get(WaitQueues.CALLS_MAX)).code());
     calls.subList(2, calls.size()).forEach(call -> call.complete(false));
     client.close();
@@ -235,7 +233,7 @@ class WaitTest {
 
   @Test
   void closingRejectsACallInItsFirstAttempt() throws Exception {
-    Service pay = connect(4, 0);
+    Service pay = connect(0);
     agent.unanswered = "acquire .*|sync";
     CompletableFuture<Permit> call = pay.acquireAsync();
     await(() -> !agent.lines("acquire .*").isEmpty());
@@ -248,7 +246,7 @@ class WaitTest {
 
   @Test
   void callsWithoutAWaitAreSentIfTheAgentHoldsThemAtClosing() throws Exception {
-    Service pay = connect(4, 0).withWait(null);
+    Service pay = connect(0).withWait(null);
     agent.refusal = "rejected  pay closed pool_wait own 1000";
     FutureTask<Permit> blocking = new FutureTask<>(pay::acquire);
     Threads.daemon("caller", blocking).start();

@@ -1,6 +1,7 @@
 package breakerd.http;
 
 import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertInstanceOf;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
@@ -239,7 +240,7 @@ abstract class AdapterContract {
   void firstConnectionTestsAnAddressThatIsOutAndNoOtherGoesThere() throws Exception {
     List<Pod> pods = pods();
     Pod out = pods.get(0);
-    WeighingAgent agent = agent(7, out);
+    WeighingAgent agent = agent(out);
     agent.mark(out, "out", "test");
     assertEquals(0, failures(callerOf(pods), out.url("/"), 3));
     for (int process = 0; process < 10; process++) {
@@ -255,7 +256,7 @@ abstract class AdapterContract {
   void testPassesSeveralIdleConnectionsAndLeavesACallInFlightAlone() throws Exception {
     List<Pod> pods = pods();
     Pod out = pods.get(0);
-    WeighingAgent agent = agent(7, out);
+    WeighingAgent agent = agent(out);
     agent.mark(out, "out");
     Caller caller = callerOf(pods.subList(0, 2));
     String url = out.url("/stream?text/plain");
@@ -270,11 +271,10 @@ abstract class AdapterContract {
     assertTrue(open.get(0).text().endsWith("firstsecond"));
   }
 
-  @ParameterizedTest
-  @ValueSource(ints = {6, 7})
-  void addressThatIsNotOutIsTestedOnceAfterTenCalls(int revision) throws Exception {
+  @Test
+  void addressThatIsNotOutIsTestedOnceAfterTenCalls() throws Exception {
     List<Pod> pods = pods();
-    WeighingAgent agent = agent(revision, pods.get(0));
+    WeighingAgent agent = agent(pods.get(0));
     Caller caller = callerOf(pods);
     String url = pods.get(0).url("/");
     caller.status(url);
@@ -287,8 +287,8 @@ abstract class AdapterContract {
     agent.mark(suspect, "out", "test");
     failures(caller, url, 15);
     assertEquals(1, suspect.requests.size());
-    assertEquals(revision == 7 ? 1 : 0, agent.lines("testing .*").size());
-    assertEquals(revision == 6, agent.lines("lookup .*").isEmpty());
+    assertEquals(1, agent.lines("testing .*").size());
+    assertFalse(agent.lines("lookup .*").isEmpty());
   }
 
   @ParameterizedTest
@@ -296,7 +296,7 @@ abstract class AdapterContract {
   void refusedOrSilentTestIsReportedAndItsRequestGoesElsewhere(boolean isSilent) throws Exception {
     List<Pod> pods = pods();
     Pod out = pods.get(0);
-    WeighingAgent agent = agent(7, out);
+    WeighingAgent agent = agent(out);
     agent.mark(out, "out");
     Caller caller = callerOf(pods);
     caller.status(out.url("/"));
@@ -319,7 +319,7 @@ abstract class AdapterContract {
   void testThatFailsAfterItsRequestIsNotRepeated() throws Exception {
     List<Pod> pods = pods();
     Pod out = pods.get(0);
-    agent(7, out).mark(out, "out", "test");
+    agent(out).mark(out, "out", "test");
     assertThrows(IOException.class, () -> callerOf(pods).post(out.url("/drop")));
     assertEquals(out, inUse(pods));
   }
@@ -327,7 +327,7 @@ abstract class AdapterContract {
   @Test
   void singleAddressIsReportedWithoutASubscription() throws Exception {
     Pod pod = pod();
-    WeighingAgent agent = agent(7, pod);
+    WeighingAgent agent = agent(pod);
     caller(Mode.GUARDED).status(pod.url("/"));
     assertEquals(List.of(), agent.lines("lookup .*"));
     caller(Mode.BALANCED).status(pod.url("/"));
@@ -339,7 +339,7 @@ abstract class AdapterContract {
   void stalledStreamsAreTimeoutsOfTheServiceAndTheAddress() throws Exception {
     List<Pod> pods = pods();
     Pod pod = pods.get(0);
-    WeighingAgent agent = agent(7, pod);
+    WeighingAgent agent = agent(pod);
     Caller caller = keep(create(new Settings(Mode.BALANCED, addresses(pods), 0, Duration.ofMillis(1500))));
     assertThrows(InterruptedIOException.class, () -> caller.status(pod.url("/events?silent")));
     for (int call = 0; call < 5; call++) {
@@ -353,8 +353,8 @@ abstract class AdapterContract {
   }
 
   /** Guards the following callers with an agent that weighs this pod's service. */
-  WeighingAgent agent(int revision, Pod pod) throws IOException {
-    WeighingAgent agent = keep(new WeighingAgent(sockets.resolve("a"), revision, pod.service()));
+  WeighingAgent agent(Pod pod) throws IOException {
+    WeighingAgent agent = keep(new WeighingAgent(sockets.resolve("a"), pod.service()));
     guarding = agent.client;
     return agent;
   }

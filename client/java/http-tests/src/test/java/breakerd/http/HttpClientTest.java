@@ -175,7 +175,7 @@ class HttpClientTest extends AdapterContract {
   void requestWithoutALeaseBeginsNoTest() throws Exception {
     List<Pod> pods = pods().subList(0, 2);
     Pod out = pods.get(0);
-    WeighingAgent agent = agent(7, out);
+    WeighingAgent agent = agent(out);
     agent.mark(out, "out");
     Settings settings = new Settings(Mode.BALANCED, addresses(pods), 0, PATIENT);
     Caller caller = keep(new ApacheCaller(build(settings, HttpClientTest::withShortQueue)));
@@ -189,7 +189,7 @@ class HttpClientTest extends AdapterContract {
   void testWhoseConnectionsAllFailTakesAKeptOne() throws Exception {
     List<Pod> pods = pods().subList(0, 2);
     Pod out = pods.get(0);
-    WeighingAgent agent = agent(7, out);
+    WeighingAgent agent = agent(out);
     agent.mark(out, "out");
     List<InetAddress> answer = new ArrayList<>(addresses(pods));
     Caller caller = keep(create(new Settings(Mode.BALANCED, answer, 0, PATIENT)));
@@ -209,7 +209,7 @@ class HttpClientTest extends AdapterContract {
   void managerOfASingleConnectionMakesTests() throws Exception {
     List<Pod> pods = pods();
     Pod out = pods.get(0);
-    WeighingAgent agent = agent(7, out);
+    WeighingAgent agent = agent(out);
     agent.mark(out, "out");
     HttpClientBreaker breaker = new HttpClientBreaker(guarding).balance();
     var manager = new BasicHttpClientConnectionManager(

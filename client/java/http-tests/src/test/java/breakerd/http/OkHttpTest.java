@@ -282,7 +282,7 @@ class OkHttpTest extends AdapterContract {
     Pod out = pods.get(0);
     MockWebServer tested = http2Server(out.address());
     http2Server(pods.get(1).address());
-    WeighingAgent agent = agent(7, out);
+    WeighingAgent agent = agent(out);
     agent.mark(out, "out");
     Caller caller = balanced(builder().dns(host -> addresses(pods)));
     String url = "https://" + out.service();
@@ -299,7 +299,7 @@ class OkHttpTest extends AdapterContract {
   void testWithoutAnAnswerOrAConnectionFailsNoCall(boolean failsLookup) throws Exception {
     List<Pod> pods = pods();
     Pod out = pods.get(0);
-    WeighingAgent agent = agent(7, out);
+    WeighingAgent agent = agent(out);
     agent.mark(out, "out");
     AtomicBoolean hasAnswered = new AtomicBoolean();
     Caller caller = balanced(builder().retryOnConnectionFailure(false).dns(host -> {
@@ -319,7 +319,7 @@ class OkHttpTest extends AdapterContract {
   void cacheHitLeavesATestToTheNextCall(@TempDir File directory) throws Exception {
     List<Pod> pods = pods();
     Pod out = pods.get(0);
-    WeighingAgent agent = agent(7, out);
+    WeighingAgent agent = agent(out);
     agent.mark(out, "out");
     Caller caller = balanced(builder().dns(host -> addresses(pods)).cache(keep(new Cache(directory, 1 << 20))));
     caller.status(out.url("/cached"));

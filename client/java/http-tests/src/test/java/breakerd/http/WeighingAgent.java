@@ -26,19 +26,19 @@ final class WeighingAgent implements Closeable {
   private final List<String> received = new CopyOnWriteArrayList<>();
   private volatile String weights;
 
-  WeighingAgent(Path socket, int revision, String service) throws IOException {
+  WeighingAgent(Path socket, String service) throws IOException {
     this.service = service;
     try (ServerSocketChannel server = ServerSocketChannel.open(StandardProtocolFamily.UNIX)) {
       server.bind(UnixDomainSocketAddress.of(socket));
       client = BreakerClient.create(new BreakerClient.Options(socket, Duration.ofSeconds(30), "", ""));
       channel = server.accept();
     }
-    send("BRKD\2\200\0\0heartbeat " + revision);
+    send("BRKD\2\200\0\0heartbeat 8");
     Threads.daemon("answers", new FutureTask<>(this::answer)).start();
     Threads.daemon("heartbeats", new FutureTask<Void>(() -> {
       while (true) {
         Thread.sleep(500);
-        send("heartbeat " + revision);
+        send("heartbeat 8");
       }
     })).start();
     mark(null);

@@ -15,7 +15,7 @@ public final class Outbox {
   /** Wakes the thread that sends. */
   public volatile Runnable wake = () -> {};
 
-  /** Identifies the connection, if its agent takes the lines of choices. Otherwise it is zero. */
+  /** Identifies the connection from its first heartbeat. It is zero without one. */
   public volatile long choiceSession;
 
   private long connections = 1;
@@ -29,9 +29,6 @@ public final class Outbox {
 
   private StringBuilder questions = new StringBuilder();
   private StringBuilder holds = new StringBuilder();
-
-  /** The revision of the agent's protocol. Negative until a connection's first heartbeat. */
-  private long revision = -1;
 
   private long lost;
   private long began;
@@ -90,21 +87,9 @@ public final class Outbox {
     return choiceSession;
   }
 
-  /** Returns false if the line is dropped. */
-  public synchronized boolean appendSecondAttempt(String line) {
-    return revision >= Wire.REPEAT_REVISION && appendChoice(line) != 0;
-  }
-
-  public synchronized void announceTest(String line) {
-    if (revision >= Wire.TEST_REVISION) {
-      choices.add(line);
-      sendNow();
-    }
-  }
-
-  /** Appends the lines of one DNS answer. They wait for the agent's revision. Returns false if they are dropped. */
+  /** Appends the lines of one DNS answer. They wait for the connection. Returns false if they are dropped. */
   public synchronized boolean appendLookup(String lines) {
-    if (revision >= 0 && revision < Wire.TEST_REVISION || lookups.size() >= LOOKUPS_MAX) {
+    if (lookups.size() >= LOOKUPS_MAX) {
       return false;
     }
     lookups.add(lines);
@@ -115,15 +100,16 @@ public final class Outbox {
   }
 
   private synchronized String drainLookups() {
-    if (revision < 0) {
+    if (choiceSession == 0) {
       return "";
     }
-    String lines = revision >= Wire.TEST_REVISION ? String.join("", lookups) : "";
+    String lines = String.join("", lookups);
     lookups.clear();
     return lines;
   }
 
-  public synchronized void subscribeToWeights(String line) {
+  /** Like {@link #appendChoice}, for a line that cannot wait for the batch. */
+  public synchronized void sendChoice(String line) {
     if (choiceSession != 0) {
       choices.add(line);
       sendNow();
@@ -135,23 +121,23 @@ public final class Outbox {
     sendNow();
   }
 
-  /** Asks the agent to keep a permit's slot after its report. Returns false if it cannot. */
+  /** Asks the agent to keep a permit's slot after its report. Returns false if none is connected. */
   public synchronized boolean hold(String service, String ticket) {
-    if (revision >= Wire.HOLD_REVISION) {
+    if (choiceSession != 0) {
       holds.append(Wire.line("hold", service, ticket));
     }
-    return revision >= Wire.HOLD_REVISION;
+    return choiceSession != 0;
   }
 
   public synchronized void release(String service, String ticket) {
-    if (revision >= Wire.HOLD_REVISION) {
+    if (choiceSession != 0) {
       ask(Wire.line("release", service, ticket));
     }
   }
 
   /** Tells the agent that this process has run late by that time. */
   public synchronized void reportLag(long nanos) {
-    if (revision >= Wire.LAG_REVISION) {
+    if (choiceSession != 0) {
       ask(Wire.line("lag", nanos / 1000));
     }
   }
@@ -175,19 +161,17 @@ public final class Outbox {
     return lost;
   }
 
-  public synchronized void noteHeartbeat(long stated) {
-    if (revision < 0 && !lookups.isEmpty()) {
+  public synchronized void noteHeartbeat() {
+    if (choiceSession == 0 && !lookups.isEmpty()) {
       enlist(this::drainLookups);
     }
-    revision = stated;
-    choiceSession = revision >= Wire.CHOICE_REVISION ? connections : 0;
+    choiceSession = connections;
   }
 
   /** Drops the lines that are valid only on the lost connection. */
   public synchronized void noteDisconnect() {
     questions.setLength(0);
     holds.setLength(0);
-    revision = -1;
     lookups.clear();
     choices.clear();
     choiceSession = 0;

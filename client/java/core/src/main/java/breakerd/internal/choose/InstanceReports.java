@@ -94,13 +94,13 @@ public final class InstanceReports {
   }
 
   public void reportSecondAttempt(boolean isLate, boolean isSaved) {
-    if (outbox.appendSecondAttempt(Wire.line("repeated", service, isLate ? "late" : "failed", isSaved ? 1 : 0))) {
+    if (outbox.appendChoice(Wire.line("repeated", service, isLate ? "late" : "failed", isSaved ? 1 : 0)) != 0) {
       enlist();
     }
   }
 
   void reportTest(Instance instance) {
-    outbox.announceTest(Wire.line("testing", service, instance.name));
+    outbox.sendChoice(Wire.line("testing", service, instance.name));
   }
 
   private void enlist() {

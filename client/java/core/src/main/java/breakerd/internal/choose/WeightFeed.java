@@ -75,7 +75,7 @@ public final class WeightFeed {
     }
     longest = Math.max(longest, instances);
     if (begins || instances > stated || now - renewed >= RENEWAL_NANOS) {
-      outbox.subscribeToWeights(Wire.line("choosing", service, longest));
+      outbox.sendChoice(Wire.line("choosing", service, longest));
       stated = longest;
       longest = 0;
       renewed = now;

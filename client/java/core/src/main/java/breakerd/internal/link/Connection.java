@@ -160,21 +160,33 @@ public final class Connection implements Runnable {
     reads++;
     byte[] bytes = incoming.array();
     int start = 0;
-    if (!isGreeted && incoming.position() >= Wire.HELLO.length()) {
-      if (Wire.refusalIn(bytes) != null) {
+    if (!isGreeted) {
+      if (incoming.position() < Wire.HELLO.length()) {
+        return true;
+      } else if (Wire.refusalIn(bytes) != null) {
         throw new IOException(Wire.refusalIn(bytes));
       }
-      isGreeted = true;
       start = Wire.HELLO.length();
     }
-    for (int end = start; isGreeted && end < incoming.position(); end++) {
+    for (int end = start; end < incoming.position(); end++) {
       if (bytes[end] == '\n') {
-        listener.receive(new Line(new String(bytes, start, end - start, StandardCharsets.UTF_8).split("\t")));
+        receive(new Line(new String(bytes, start, end - start, StandardCharsets.UTF_8).split("\t")));
         start = end + 1;
       }
     }
-    incoming.flip().position(start).compact();
+    if (isGreeted) {
+      incoming.flip().position(start).compact();
+    }
     return true;
+  }
+
+  /** The first line is a heartbeat. Nothing is written before it, because an older agent could misread that. */
+  private void receive(Line line) throws IOException {
+    if (!isGreeted && !(line.text(0).equals("heartbeat") && line.number(1) >= Wire.REVISION_MIN)) {
+      throw new IOException(Wire.TOO_OLD);
+    }
+    isGreeted = true;
+    listener.receive(line);
   }
 
   private SocketChannel connect() throws IOException {

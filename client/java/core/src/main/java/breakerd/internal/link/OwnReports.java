@@ -10,7 +10,7 @@ public final class OwnReports {
   private final Outbox outbox;
   private final Map<String, Counts> services = new HashMap<>();
 
-  /** Those of this connection. Zero if its agent does not know the verb. */
+  /** Those of this connection. */
   private long heartbeats;
 
   private static final class Counts {
@@ -34,8 +34,8 @@ public final class OwnReports {
     }
   }
 
-  public synchronized void noteHeartbeat(long revision) {
-    if (revision >= Wire.OWN_REVISION && heartbeats++ % 2 == 0) {
+  public synchronized void noteHeartbeat() {
+    if (heartbeats++ % 2 == 0) {
       flush();
     }
   }

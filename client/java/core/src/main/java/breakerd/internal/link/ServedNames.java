@@ -13,7 +13,7 @@ public final class ServedNames {
   private final Outbox outbox;
   private final Set<String> names = ConcurrentHashMap.newKeySet();
 
-  /** Whether the connected agent knows the verb, and has all names. */
+  /** Whether an agent is connected, and has all names. */
   private boolean isSending;
 
   public ServedNames(Outbox outbox) {
@@ -30,8 +30,8 @@ public final class ServedNames {
     }
   }
 
-  public synchronized void noteHeartbeat(long revision) {
-    if (revision >= Wire.SERVES_REVISION && !isSending) {
+  public synchronized void noteHeartbeat() {
+    if (!isSending) {
       isSending = true;
       names.forEach(this::send);
     }

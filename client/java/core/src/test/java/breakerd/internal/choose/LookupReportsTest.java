@@ -8,8 +8,6 @@ import java.util.List;
 import java.util.concurrent.TimeUnit;
 import java.util.stream.IntStream;
 import org.junit.jupiter.api.Test;
-import org.junit.jupiter.params.ParameterizedTest;
-import org.junit.jupiter.params.provider.ValueSource;
 
 class LookupReportsTest {
   private final Outbox outbox = new Outbox();
@@ -17,7 +15,7 @@ class LookupReportsTest {
 
   @Test
   void anUnchangedAnswerIsLeftOutForFiveSeconds() {
-    outbox.noteHeartbeat(7);
+    outbox.noteHeartbeat();
     lookups.report("pay:80", List.of("a", "b"), 0);
     lookups.report("pay:80", List.of("b", "a"), 1);
     lookups.report("pay:80", List.of("a"), 2);
@@ -27,20 +25,19 @@ class LookupReportsTest {
 
   @Test
   void aLongAnswerIsContinued() {
-    outbox.noteHeartbeat(7);
+    outbox.noteHeartbeat();
     List<String> names = IntStream.range(0, 65).mapToObj(String::valueOf).toList();
     lookups.report("pay:80", names, 0);
     assertEquals(List.of("lookup pay pay:80 0 " + String.join(",", names.subList(0, 64)), "lookup pay pay:80 1 64"), sent());
   }
 
-  @ParameterizedTest
-  @ValueSource(ints = {6, 7})
-  void aBoundedNumberOfAnswersWaitsForTheRevision(int revision) {
+  @Test
+  void aBoundedNumberOfAnswersWaitsForTheConnection() {
     IntStream.range(0, 1_000).forEach(index -> lookups.report("pay:80", List.of("a" + index), 0));
     assertEquals(List.of(), sent());
-    outbox.noteHeartbeat(revision);
+    outbox.noteHeartbeat();
     assertNotEquals(Long.MAX_VALUE, outbox.nanosUntilDue());
-    assertEquals(revision == 7 ? 256 : 0, sent().size());
+    assertEquals(256, sent().size());
   }
 
   private List<String> sent() {
