@@ -54,7 +54,7 @@ func codeOf(cause error) string {
 		}
 	}
 	text := cause.Error()
-	for _, known := range slices.Concat(messages, guessedMessages) {
+	for _, known := range messages {
 		if known.text.MatchString(text) {
 			return known.code
 		}
@@ -78,7 +78,7 @@ type message struct {
 	text *regexp.Regexp
 }
 
-// messages are the missing rows and credentials, full pools and lost connections that are known by their texts.
+// messages are the errors that drivers and ORMs report with nothing but a text.
 var messages = []message{
 	{"no_rows", base.AnyOf(
 		`(pg: )?no rows in result set`, `record not found`, `mongo: no documents in result`,
@@ -92,6 +92,15 @@ var messages = []message{
 		`no EC2 IMDS role found, .*`, `NoCredentialProviders: .*`, `static credentials are empty`,
 		`(google|credentials): could not find default credentials\..*`,
 	)},
+	{"constraint", base.AnyOf(`duplicated key not allowed`, `violates (foreign key|check) constraint`)},
 	{misuse, base.AnyOf(mongoMistakes...)},
+	// A request's data or the program's shutdown can cause these in a correct program.
+	{misuse, base.AnyOf(
+		`sql: (Scan error|converting argument).*`, `(can't scan into dest|failed to encode args)\[.*`, `too many rows in result set`,
+		`extended protocol limited to \d+ parameters`, `packet for query is too large.*`, `empty slice found`,
+		`redis: can't (un)?marshal .*`, `(redis(: |\.)Scan|cannot scan redis\.result ).*`,
+		`tx is closed`, `commit unexpectedly resulted in rollback`, `pq: [Cc]ould not complete operation in a failed .*`,
+		`sql: (database is|statement is|Rows are) closed`, `closed pool`, `redis: client is closed`,
+	)},
 	{"connect", base.AnyOf(`invalid connection`, `conn closed`, `redis: all (ring shards are down|sentinels .*)`)},
 }

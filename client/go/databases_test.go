@@ -103,8 +103,7 @@ func TestReportsCarryWhatAPolicyCanList(t *testing.T) {
 		{driver.ErrBadConn, "failure|connect|errors.errorString"},
 		{errors.New("record not found"), "ignored|no_rows|errors.errorString"},
 		{errors.New("extended protocol limited to 65535 parameters"), "ignored|misuse|db_misuse,errors.errorString"},
-		{errors.New("pq: isolation level not supported: 7"), "ignored|misuse|db_misuse,errors.errorString"},
-		{errors.New("GeoRadius does not support Store or StoreDist"), "ignored|misuse|db_misuse,errors.errorString"},
+		{errors.New("GeoRadius does not support Store or StoreDist"), "failure||"},
 		{fmt.Errorf("%w: %w", own, sql.ErrNoRows), "ignored|no_rows|fmt.wrapErrors"},
 		{errors.Join(own, sql.ErrTxDone), "failure||"},
 		{awsResponse{awsError("SlowDown"), 503}, "throttled|http_429|breakerd_test.awsResponse,http_503,breakerd_test.awsError"},
@@ -126,7 +125,7 @@ func TestReportsCarryWhatAPolicyCanList(t *testing.T) {
 }
 
 func TestIgnoredStatusIsReportedUnlessChosen(t *testing.T) {
-	agent, client := testkit.Connect(t, testkit.Policy{Revision: 5})
+	agent, client := testkit.Connect(t, testkit.Policy{})
 	ctx, pay := context.Background(), client.Service("pay")
 	_ = fail(ctx, pay, errors.Join(statusError(402)))
 	_ = fail(ctx, pay, breakerd.WithOutcome(statusError(402), breakerd.Outcome{Result: breakerd.Ignored, Kind: "http_402"}))

@@ -37,13 +37,12 @@ import (
 //   - no_credentials: missing credentials in the SDKs of AWS, Google and Azure
 //   - conflict or db_conflict: a failed WATCH
 //   - constraint or db_conflict: a constraint violation of MongoDB, or one that GORM has translated
-//   - misuse or db_misuse: a wrong argument or Scan, or a finished transaction
+//   - misuse or db_misuse: a value that cannot be sent or scanned, a finished transaction, or a closed pool
 //
 // Most errors of the last two kinds, and invalid HTTP or gRPC requests, have no type of their own and are recognized by
-// their messages. Recognition by message is deprecated, so use WithOutcome for them. A message that any program might
-// use, such as GORM's "invalid field", is a failure. The errors of strconv and time are failures too, because a failing
-// service can cause them. go-redis returns such errors from Int and Time, so convert its replies outside the guard, or
-// add NumError and ParseError to the policy's ignore list.
+// their messages. Other mistakes of the program, such as a wrong number of arguments, are failures. So are the errors of
+// strconv and time, because a failing service can cause them. go-redis returns such errors from Int and Time, so convert
+// its replies outside the guard, or add NumError and ParseError to the policy's ignore list.
 func OutcomeOfError(err error) (outcome Outcome) {
 	if err == nil {
 		return Outcome{Result: Success}
@@ -187,6 +186,14 @@ func isGoAway(cause error) bool {
 func isUnserved(outcome Outcome, err error) bool {
 	return outcome.isFailure() || outcome.Result == Abandoned && slices.ContainsFunc(causes(err), isGoAway)
 }
+
+// invalidRequest matches the errors with which net/http refuses to send a request. They have no types.
+var invalidRequest = regexp.MustCompile(`^(net/http: (invalid (header|trailer|method)|can't write control)|unsupported protocol scheme|` +
+	`http2?: (no Host|invalid Host|nil Request|(Request\.)?ContentLength=|request body larger|request header list larger))`)
+
+// invalidRPC matches the statuses that gRPC gives to a message or to metadata that cannot be transferred.
+var invalidRPC = regexp.MustCompile(`^rpc error: code = (Internal|ResourceExhausted) desc = (grpc: )?(error while marshaling|` +
+	`(trying to send|received) message (after decompression )?larger than max|header key "|there is an empty key|SendMsg called after)`)
 
 func outcomeOfCause(cause error) (Outcome, bool) {
 	if status := statusOf(cause); status >= 300 {

@@ -42,7 +42,6 @@ func TestDatabaseSQL(t *testing.T) {
 			expect(t, "ignored sql_42601", query(db, "selec"))
 			expect(t, "ignored no_rows", query(db, "select 1 where false"))
 			expect(t, "ignored misuse", query(db, "select null"))
-			expect(t, "ignored misuse", query(db, "select $1::int", 1, 2))
 			expect(t, "ignored misuse", query(db, "select $1::int", struct{}{}))
 			expect(t, terminated, query(db, "select pg_terminate_backend(pg_backend_pid())::int, pg_sleep(20)"))
 			expect(t, "failure connect", query(open(t, driver, "port="+refusing), "select 1"))
@@ -100,7 +99,6 @@ func TestPgx(t *testing.T) {
 	expect(t, "ignored no_rows", query("select 1 where false"))
 	expect(t, "ignored sql_22012", query("select 1 / 0"))
 	expect(t, "ignored misuse", query("select 'a'"))
-	expect(t, "ignored misuse", query("select 1, 2"))
 	expect(t, "failure sql_57p01", query("select pg_terminate_backend(pg_backend_pid()), pg_sleep(20)"))
 	expect(t, "failure connect", query("select 1"))
 }

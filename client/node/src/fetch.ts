@@ -14,7 +14,6 @@ import { headerOf, type Input, requestIn, snapshot, urlOf, withOptions } from ".
 import { observeStream } from "./http/stream-body";
 import { serviceNamer } from "./http/target";
 import { Upload } from "./http/upload";
-import { globalFetchFor, guessMistake } from "./outcome/deprecated";
 import { attributeToCaller, outcomeOfTransfer } from "./outcome/errors";
 import { acceptsStream, CALLERS_ACT, header, isStream, outcomeOfStatus, SUCCESS } from "./outcome/outcome";
 import { refusalOf, RejectedError } from "./outcome/rejected";
@@ -24,6 +23,8 @@ import { checkedWait, isJob, type WaitOptions } from "./wait-option";
 
 /** The causes with which fetch fails because of its arguments. */
 const MISTAKEN_CODES = /^UND_ERR_(INVALID_ARG|NOT_SUPPORTED|REQ_CONTENT_LENGTH_MISMATCH)$/;
+/** Those without a code. The one for a redirected stream has no message. */
+const MISTAKEN_CAUSES = ["bad port", "unknown scheme", "unexpected redirect", "integrity mismatch", ""];
 
 export interface FetchOptions extends WaitOptions {
   /**
@@ -31,14 +32,8 @@ export interface FetchOptions extends WaitOptions {
    * `fetch`, directly or inside a wrapper. In a test, pass your mock, or pass `(...args) => fetch(...args)` to follow
    * every replacement of the global function. In the latter case, do not install the guarded function globally.
    *
-   * The default is the global `fetch` at the time of `guardFetch`. Unless the guarded function is installed globally, a
-   * deprecated heuristic also follows mocks that replace the global function later. It recognizes the mocks of
-   * `node:test`, Sinon, nock and MSW, functions without parameters, and some functions whose source code plainly
-   * creates a response. Even a comment in a mock can defeat the heuristic. Requests then reach the real server, and the
-   * first one logs a warning.
-   *
-   * If you install the guarded function and spy on it before its first call, the spy and any wrapper can run twice for
-   * that first request. The request is still sent only once.
+   * The default is the global `fetch` at the time of `guardFetch`. A mock that replaces the global function later gets
+   * no requests, so they reach the real server.
    */
   readonly fetch?: typeof fetch;
   /** Returns the service of a request. The default is its host, with the port unless that is the scheme's default. */
@@ -189,7 +184,7 @@ export function guardFetch(client: Client, options: FetchOptions = {}): GuardedF
     if (isJob(permit.waitMs)) response.then(rememberJob, rememberJob);
     return response;
   };
-  const send = options.fetch ?? globalFetchFor(guarded, client.agent.log);
+  const send = options.fetch ?? fetch;
   return guarded;
 }
 
@@ -241,6 +236,9 @@ function receive(response: Response, permit: Permit, limit: Limit, hops: Hops): 
 
 function isMistake(error: unknown): boolean {
   if (!(error instanceof TypeError)) return false;
+  // Mocks imitate a network error without its cause.
+  if (!error.cause) return !/^(fetch failed|Failed to fetch)$/.test(error.message);
   const code = text(error.cause, "code");
-  return code ? MISTAKEN_CODES.test(code) : guessMistake(error);
+  if (code) return MISTAKEN_CODES.test(code);
+  return text(error.cause, "name") === "Error" && MISTAKEN_CAUSES.includes(text(error.cause, "message"));
 }

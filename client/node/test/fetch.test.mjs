@@ -309,38 +309,13 @@ test("a silent stream is in flight once ten streams have responded", async (cont
   }
 });
 
-test("a later mock of fetch receives the same arguments", async (context) => {
-  const guarded = guardFetch(new FakeClient());
+test("a mock of fetch receives the same arguments", async (context) => {
   const [answer, init] = [{ ok: true }, { signal: new AbortController().signal }];
   const { mock } = context.mock.method(globalThis, "fetch", async () => answer);
+  const guarded = guardFetch(new FakeClient());
   assert.equal(await guarded("http://127.0.0.1:1", init), answer);
   assert.equal(mock.calls[0].arguments[1], init);
   assert.deepEqual(getEventListeners(init.signal, "abort"), []);
-});
-
-test("a later hand-written mock receives the requests", async (context) => {
-  const original = fetch;
-  context.after(() => (globalThis.fetch = original));
-  const [guarded, seen] = [guardFetch(new FakeClient()), []];
-  const reply = () => new Response("mock");
-  for (const mock of [
-    async () => reply(),
-    (url) => Promise.resolve(Response.json(url)),
-    async (url, { method } = {}) => ({ ok: true, text: async () => `${method} ${url}` }),
-    async function route(url) {
-      seen.push(url);
-      if (url.endsWith("/missing")) return new Response(null, { status: 404 });
-      return new Response(url);
-    },
-    async (url) => {
-      throw new Error(url);
-    },
-  ]) {
-    globalThis.fetch = mock;
-    const result = (send) => send("http://127.0.0.1:1").then((response) => response.text(), String);
-    assert.equal(await result(guarded), await result(fetch), String(mock));
-  }
-  assert.equal(seen.length, 2);
 });
 
 test("the guarded function can replace the global one, also inside a wrapper", async (context) => {
@@ -353,62 +328,6 @@ test("the guarded function can replace the global one, also inside a wrapper", a
     assert.equal(await (await fetch("http://127.0.0.1:1")).text(), "a");
     assert.deepEqual([send.mock.callCount(), fake.outcomes("127.0.0.1:1").length], [1, 1]);
   }
-});
-
-test("an interceptor that is installed later receives the requests", async (context) => {
-  const [original, mark] = [fetch, Symbol.for("fetch-interceptor")];
-  context.after(() => {
-    globalThis.fetch = original;
-    Reflect.deleteProperty(globalThis, mark);
-  });
-  const guarded = guardFetch(new FakeClient());
-  const fetchProxy = async (url) => new Response(await url);
-  Object.assign(globalThis, { fetch: fetchProxy, [mark]: {} });
-  assert.equal(await (await guarded("http://127.0.0.1:1")).text(), "http://127.0.0.1:1");
-  const wrapped = guardFetch(new FakeClient());
-  await Promise.resolve();
-  globalThis.fetch = (url) => wrapped(`${url}/signed`);
-  assert.equal(await (await fetch("http://127.0.0.1:1")).text(), "http://127.0.0.1:1/signed");
-});
-
-test("a global wrapper around the guarded function runs once for each call", async (context) => {
-  const original = fetch;
-  context.after(() => (globalThis.fetch = original));
-  const wrappers = [
-    (inner) => (url) => Promise.resolve(`${url}/signed`).then(inner),
-    (inner) => async (url) => new Response((await inner(`${url}/signed`)).body),
-    (inner) => ((url) => inner(`${url}/signed`)).bind(null),
-    (inner) => (url) => {
-      if (url.startsWith("http://pay")) return inner(`${url}/signed`);
-      return { json: () => ({}) };
-    },
-    (inner) =>
-      (url, suffix = String("/signed")) =>
-        inner(url + suffix),
-  ];
-  for (const wrap of wrappers) {
-    for (const isLate of [false, true]) {
-      globalThis.fetch = async (url) => new Response(url);
-      const guarded = guardFetch(new FakeClient());
-      if (isLate) await Promise.resolve();
-      globalThis.fetch = wrap(guarded);
-      for (const response of await Promise.all([fetch("http://pay"), fetch("http://pay")]))
-        assert.equal(await response.text(), "http://pay/signed", String(fetch));
-    }
-  }
-});
-
-test("a replacement that is not followed is logged once, unless the function was chosen", async (context) => {
-  const [original, { mock }] = [fetch, context.mock.method(console, "warn", () => {})];
-  context.after(() => (globalThis.fetch = original));
-  const earlier = (globalThis.fetch = async (url) => new Response(url));
-  const [chosen, unchosen] = [guardFetch(new FakeClient(), { fetch }), guardFetch(new FakeClient())];
-  globalThis.fetch = (url) => earlier(url);
-  await chosen("http://pay");
-  assert.equal(mock.callCount(), 0);
-  await Promise.all([unchosen("http://pay"), unchosen("http://pay")]);
-  assert.equal(mock.callCount(), 1);
-  assert.match(mock.calls[0].arguments[0], /replaced after `guardFetch`/);
 });
 
 test("a faulty name function leaves the default name", async (context) => {

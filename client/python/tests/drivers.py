@@ -88,7 +88,6 @@ class Drivers(unittest.TestCase):
                 self.check("ignored misuse", cursor.execute, "select %s", ["\0"])
                 self.check("ignored misuse", cursor.execute, "select %s", ["\ud800"])
                 self.check("ignored misuse", cursor.execute, "select %s", [1, 2])
-                self.check("ignored misuse", lambda cursor=cursor: cursor.execute("select %s, %s", [1]))
                 self.check("failure index_error", lambda cursor=cursor: (cursor.execute("select 1"), cursor.fetchall()[1]))
                 cursor.execute("select '12000-01-01'::date")
                 self.check("ignored misuse", cursor.fetchone)

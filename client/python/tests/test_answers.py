@@ -277,7 +277,7 @@ class Answers(unittest.TestCase):
     def test_an_answer_with_a_status_counts_as_that_says(self) -> None:
         for field in ("status_code", "status"):
             for status, outcome in ((200, SUCCESS), (302, SUCCESS), (404, 4), (429, THROTTLED), (500, FAILURE)):
-                answer = type("Response", (), {field: status})()
+                answer = type("Response", (), {field: status, "headers": {}})()
                 self.assertIs(self.service.call(lambda answer=answer: answer), answer)
                 self.assertEqual(self.outcomes()[0][0], outcome, status)
         self.service.call(lambda: type("Order", (), {"status": "500"})())

@@ -17,6 +17,7 @@ from .stage import PATIENCE, ROOT, Stage
 
 class Response:
     status_code = 503
+    headers = ()
 
     def raise_for_status(self):
         pass

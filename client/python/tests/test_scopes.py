@@ -117,7 +117,7 @@ class Scopes(unittest.TestCase):
         self.assertEqual(["cache=" in line for line in logs.output], [True])
 
     def test_a_denial_also_covers_a_decoration_that_ends_later(self) -> None:
-        load = iter(["a", type("Response", (), {"status_code": 403})()]).__next__
+        load = iter(["a", type("Response", (), {"status_code": 403, "headers": {}})()]).__next__
         first = self.decorate(load)
         first()
         self.decorate(load)()

@@ -1,6 +1,6 @@
 // Derives the codes of the error table from the errors of database drivers and ORMs.
 
-import { property, text } from "../base/shape";
+import { namesOf, property, text } from "../base/shape";
 import { outcomeOfCode, outcomeOfType } from "./codes";
 import { mongoCode } from "./mongodb";
 import { ABANDONED, CONNECT, type Outcome, TIMEOUT } from "./outcome";
@@ -26,6 +26,13 @@ const DISCONNECTS = [
   /^(Socket closed unexpectedly|The client is (offline|closed)|All the root nodes are unavailable)$/,
 ];
 
+/** The classes of node-redis and Kysely, which set no `name`, and the codes that they stand for. */
+const CLASSES = { WatchError: "conflict", NoResultError: "no_rows", TimeoutError: "timeout" };
+const CLOSED_BY_CALLER =
+  /^(Connection terminated$|Disconnects client$|The command was aborted|Command aborted while waiting)/;
+/** A program's last calls get these while it shuts down. */
+const USED_AFTER_CLOSE = /^(Client was closed and|Cannot use a pool after|Pool is closed\.)/;
+
 /** Classifies one error, without its causes. Returns undefined if it is not recognized. */
 export function outcomeOfDatabaseError(error: object): Outcome | undefined {
   const [name, code, message] = [text(error, "name"), text(error, "code"), text(error, "message")];
@@ -48,6 +55,17 @@ export function outcomeOfDatabaseError(error: object): Outcome | undefined {
     (TIMEOUTS.some((pattern) => pattern.test(message)) ? TIMEOUT : undefined) ??
     (DISCONNECTS.some((pattern) => pattern.test(message)) ? CONNECT : undefined)
   );
+}
+
+/** Classifies the errors of drivers that have neither a `name` nor a code of their own. */
+export function outcomeOfUnnamed(error: object): Outcome | undefined {
+  const [names, message] = [namesOf(error), text(error, "message")];
+  if (names.includes("ErrorReply")) return outcomeOfRedis(error);
+  if (names.includes("TransactionRollbackError")) return { result: "ignored", kind: "rollback" };
+  const code = Object.entries(CLASSES).find(([name]) => names.includes(name))?.[1];
+  if (code) return outcomeOfCode(code);
+  if (CLOSED_BY_CALLER.test(message)) return ABANDONED;
+  return USED_AFTER_CLOSE.test(message) ? outcomeOfCode("misuse") : undefined;
 }
 
 /** Classifies a server's code. One without a rule is an answer of a healthy server. */
@@ -91,7 +109,7 @@ function outcomeOfSqlite(code: string, number: unknown): Outcome | undefined {
 }
 
 /** The code of a reply is its first word. */
-export function outcomeOfRedis(error: object): Outcome {
+function outcomeOfRedis(error: object): Outcome {
   const message = text(error, "message");
   if (message.startsWith("ERR max number of clients")) return CONNECT;
   // The error of a transaction has those of its commands.

@@ -3,8 +3,7 @@
 import { isObject, namesOf, property, text } from "../base/shape";
 import { outcomeOfClientError } from "./client-errors";
 import { outcomeOfCode, outcomeOfType } from "./codes";
-import { outcomeOfDatabaseError } from "./database";
-import { guessOutcome } from "./deprecated";
+import { outcomeOfDatabaseError, outcomeOfUnnamed } from "./database";
 import {
   ABANDONED,
   ABORTED,
@@ -88,9 +87,8 @@ export function asksForPause(answer: unknown): boolean {
  *   are timeouts. An `AbortError` counts as abandoned.
  * - An HTTP or gRPC status, as in the errors of axios, got and grpc-js, counts as that status.
  * - Throttling errors of the AWS SDK are classified by their codes. So are the errors of pg, Postgres.js, mysql2,
- *   ioredis and node-redis, even if Prisma, Sequelize, Knex or Drizzle has wrapped them. A driver's error without a
- *   `name` or a code is recognized by its class, message or stack. That heuristic is deprecated, so use the option
- *   `classify` for such errors.
+ *   ioredis and node-redis, even if Prisma, Sequelize, Knex or Drizzle has wrapped them. An argument that a driver
+ *   refuses without a code is a failure, like any other mistake of the program.
  * - MongoDB's errors are classified by the server's code. Mongoose's validation errors and missing cloud credentials
  *   are ignored.
  * - A full connection pool is a timeout of the kind `pool_timeout`, which does not count against the service while the
@@ -186,7 +184,7 @@ export function outcomeOfCause(cause: object, depth: number): Outcome | undefine
   if (OWN_FAULTS.test(code)) return OWN_FAULT;
   if (GOAWAYS.test(text(cause, "message"))) return GOAWAY;
   const known =
-    outcomeOfClientError(cause) ?? outcomeOfDatabaseError(cause) ?? outcomeOfType(cause) ?? guessOutcome(cause);
+    outcomeOfClientError(cause) ?? outcomeOfDatabaseError(cause) ?? outcomeOfType(cause) ?? outcomeOfUnnamed(cause);
   if (known) return known;
   if (name.includes("Timeout") || code.endsWith("TIMEOUT")) return TIMEOUT;
   return name === "AbortError" || code === "ERR_CANCELED" ? ABORTED : undefined;

@@ -54,10 +54,7 @@ test("pg", async (context) => {
   await counts("ignored sql_42601", () => db.query("selec"));
   await counts("ignored sql_42703", () => db.query("select timeout"));
   await counts("ignored sql_08p01", () => db.query("select $1::int, $2::int", [1]));
-  await counts("ignored misuse", () => db.query(null));
-  await counts("ignored misuse", () => db.query("select $1::json", [{ id: 1n }]));
   await counts("failure RangeError", async () => new Date(NaN).toISOString());
-  await counts("ignored misuse", () => Promise.reject(Object.assign(new RangeError(), { query: "", args: [] })));
   await counts("success", () => db.query("select * from orders"));
   await counts("success", async () => (await db.query("select 1 id, 503 status, '{}'::json headers")).rows[0]);
 
@@ -119,8 +116,6 @@ test("node-redis", async (context) => {
   const [redis, { silent, closing, refusing }] = [await connect(redisAddress), await sickServers(context)];
   context.after(() => redis.destroy());
   await checkReplies(redis, (...words) => redis.sendCommand(words));
-  await counts("ignored misuse", () => redis.expire("node:text", undefined));
-  await counts("ignored misuse", () => redis.hSet("node:hash", null));
   await redis.watch("node:text");
   await redis.set("node:text", "c");
   await counts("ignored conflict", () => redis.multi().get("node:text").exec());

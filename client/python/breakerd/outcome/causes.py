@@ -1,11 +1,13 @@
 """Follows an exception to the exceptions that it wraps."""
 
+import sys
 from collections.abc import Callable, Iterator
 from contextlib import suppress
+from opcode import opmap
+from types import FrameType, TracebackType
 from typing import Any
 
 from ..rejected import Rejected
-from . import guesses
 from .codes import codes_of
 
 
@@ -21,7 +23,7 @@ def wrapped(error: BaseException) -> Iterator[BaseException]:
 
 def causes(error: BaseException) -> Iterator[BaseException]:
     """Like `wrapped`, but also yields each exception that was being handled inside the call when the next was raised."""
-    return _chain(error, lambda _, context: not guesses.was_there_before(context))
+    return _chain(error, lambda _, context: not _was_there_before(context))
 
 
 def explicit_causes(error: BaseException) -> Iterator[BaseException]:
@@ -78,6 +80,27 @@ def text_of(error: object) -> str:
     return ""
 
 
+def frames_of(error: BaseException) -> Iterator[FrameType]:
+    """Yields the frames that the exception has passed through, the outermost first."""
+    trace = error.__traceback__
+    while trace is not None:
+        yield trace.tb_frame
+        trace = trace.tb_next
+
+
+def last_trace(error: BaseException) -> TracebackType | None:
+    """Returns where the exception was raised."""
+    trace = error.__traceback__
+    while trace is not None and trace.tb_next is not None:
+        trace = trace.tb_next
+    return trace
+
+
+def module_of(frame: FrameType) -> str:
+    """Returns the name of the module whose code the frame runs."""
+    return str(frame.f_globals.get("__name__"))
+
+
 def _chain(first: BaseException, follows: Callable[[BaseException, BaseException], bool]) -> Iterator[BaseException]:
     error: BaseException | None = first
     # An exception can be its own cause.
@@ -108,7 +131,32 @@ def _holds(error: BaseException, context: BaseException) -> bool:
 def _stands_for(error: BaseException, context: BaseException) -> bool:
     if _holds(error, context):
         return True
-    return not guesses.was_there_before(context) if is_control_flow(error) else guesses.is_raised_by_handler(error, context)
+    return not _was_there_before(context) if is_control_flow(error) else _is_raised_by_handler(error, context)
+
+
+def _is_raised_by_handler(error: BaseException, context: BaseException) -> bool:
+    """Whether a `raise` in the handler of `context` raised the exception, and not a function that the handler called."""
+    trace = last_trace(error)
+    # A system error comes from an operation of its own.
+    if trace is None or context.__traceback__ is None or (isinstance(error, OSError) and isinstance(error.errno, int)):
+        return False
+    if trace.tb_frame is not context.__traceback__.tb_frame or _was_there_before(context):
+        return False
+    # A function in C leaves no frame, so only the instruction tells its error from the handler's `raise`.
+    return trace.tb_frame.f_code.co_code[trace.tb_lasti :].startswith(bytes([opmap["RAISE_VARARGS"]]))
+
+
+def _was_there_before(context: BaseException) -> bool:
+    """Whether the caller was already handling `context` when it made the call, as in a fallback.
+
+    In that case the frame that caught it is still running and has reached a later line.
+    """
+    caught, frame = context.__traceback__, sys._getframe()
+    while caught and frame.f_back:
+        frame = frame.f_back
+        if frame is caught.tb_frame:
+            return caught.tb_lineno < frame.f_lineno
+    return False
 
 
 CAUSES_MAX = 10

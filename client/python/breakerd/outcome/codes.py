@@ -4,6 +4,7 @@ A type is written as its top-level package and its name, because libraries move 
 """
 
 import functools
+from collections.abc import Iterable
 
 from .error_table import RULES, TYPES
 from .results import IGNORED
@@ -20,6 +21,11 @@ def is_of_type(thing: object, name: str) -> bool:
     """Like `isinstance`, without importing the type."""
     kind: type = type(thing)
     return name in type_names(kind)
+
+
+def is_named_timeout(names: Iterable[str]) -> bool:
+    """Whether the name of an exception's class, or of a base class, says that it is a timeout."""
+    return any("Timeout" in name for name in names)
 
 
 def codes_of(error: BaseException) -> list[str]:

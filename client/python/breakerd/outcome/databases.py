@@ -7,9 +7,8 @@ because drivers have no code for a lost connection.
 import re
 from collections.abc import Collection
 
-from . import guesses
-from .causes import attribute, text_of
-from .codes import RULE_BY_CODE, codes_of, is_of_type, type_names
+from .causes import attribute, last_trace, module_of, text_of
+from .codes import RULE_BY_CODE, codes_of, is_named_timeout, is_of_type, type_names
 from .mongodb import mongo_code
 from .results import POOL_TIMEOUT
 
@@ -37,8 +36,15 @@ def code_of(error: BaseException) -> str | None:
     # SQLAlchemy derives its copies of the DB-API's classes from its general error.
     if is_db_api and (typed is None or "sqlalchemy" in packages):
         return _of_db_api(names, packages, message)
-    is_bad_value = kind in (OverflowError, UnicodeEncodeError) or guesses.is_bad_value(error, message)
-    return "misuse" if is_bad_value else typed
+    return "misuse" if _is_bad_value(error, message) else typed
+
+
+def _is_bad_value(error: BaseException, message: str) -> bool:
+    """Whether a built-in exception says that a driver cannot convert a value, which a request's data can cause."""
+    if type(error) not in (AttributeError, RecursionError, TypeError, UnicodeDecodeError, ValueError):
+        return type(error) in (OverflowError, UnicodeEncodeError)
+    trace = last_trace(error)
+    return bool((trace and module_of(trace.tb_frame).startswith(CONVERTERS)) or BAD_VALUE.search(message))
 
 
 def _mysql_code(error: BaseException, packages: Collection[str], is_db_api: bool) -> str | None:
@@ -61,7 +67,8 @@ def _sql_code(error: BaseException, is_db_api: bool, message: str) -> str | None
     state = next((state for state in found if isinstance(state, str) and SQLSTATE.fullmatch(state)), None)
     if state == "57014" and "user request" in message:
         return "abandoned"
-    if state == "08P01" and guesses.is_malformed_statement(message):
+    # PostgreSQL uses this code for wrong parameters or a NUL, and PgBouncer for a lost server.
+    if state == "08P01" and re.search(r"bind message| in message|invalid message format", message):
         return MALFORMED
     return state and f"sql_{state.lower()}"
 
@@ -71,9 +78,9 @@ def _of_db_api(names: set[str], packages: set[str], message: str) -> str:
         return "constraint" if "IntegrityError" in names else "misuse"
     if "sqlite3" in packages and "InterfaceError" in names:
         return "misuse"
-    if guesses.is_named_timeout(names):
+    if is_named_timeout(names):
         return "timeout"
-    if code := guesses.code_in_message(message):
+    if code := next((code for pattern, code in MESSAGES.items() if re.search(pattern, message, re.IGNORECASE)), None):
         return code
     if TIMED_OUT.search(message):
         return "timeout"
@@ -103,3 +110,26 @@ TIMED_OUT = re.compile(r"timeout expired|timed out", re.IGNORECASE)
 LOST = re.compile(
     r"connect|network error|SSL SYSCALL|receive data|send data|(translate|resolve) host|^\(0, ''\)", re.IGNORECASE
 )
+CONVERTERS = (
+    "django.db.models.",
+    "json.encoder",
+    "psycopg._queries",
+    "pymysql.cursors",
+    "redis._parsers.encoders",
+    "redis.commands.",
+    "sqlalchemy.sql.",
+)
+BAD_VALUE = re.compile(
+    r"cannot contain NUL|^not all arguments converted|^unsupported format character|for integer string conversion"
+    r"|^(year \S+ is out of range|(year|hour) must be in)|while (de|en)coding a JSON"
+)
+# The errors of a driver that gives no code, such as libpq while it connects. The first match decides.
+MESSAGES = {
+    r"too many (clients|connections)|connection slots": "sql_53300",
+    r"the database system is": "sql_57p03",
+    r"authentication failed|no password supplied": "sql_28p01",
+    r'role ".*" (does not exist|is not permitted)|pg_hba\.conf': "sql_28000",
+    r'database ".*" does not exist': "sql_3d000",
+    r"cursor.* closed|in progress|no result|unread result|did not affect any rows|released back|failed transaction": "misuse",
+    r"number of parameters|same thread|permission denied for": "misuse",
+}

@@ -5,16 +5,29 @@ innermost cause that is a rejection, has a code in the error table, carries a st
 """
 
 import errno
+import functools
 import re
 import socket
 from contextlib import suppress
+from types import FrameType
 from typing import Any
 
 from ..base.wire import CLASSES_BYTES_MAX, CLASSES_MAX
 from ..rejected import Rejected
-from . import guesses
-from .causes import GROUPS_MAX, attribute, causes, is_control_flow, leaves, members, stems_from, text_of, wrapped
-from .codes import ALIASES_BY_KIND, RULE_BY_CODE, codes_of, is_of_type, of_code, type_names
+from .causes import (
+    GROUPS_MAX,
+    attribute,
+    causes,
+    frames_of,
+    is_control_flow,
+    leaves,
+    members,
+    module_of,
+    stems_from,
+    text_of,
+    wrapped,
+)
+from .codes import ALIASES_BY_KIND, RULE_BY_CODE, codes_of, is_named_timeout, is_of_type, of_code, type_names
 from .databases import MALFORMED, code_of
 from .marks import mark_of
 from .responses import is_response
@@ -121,13 +134,19 @@ def of_body_error(error: BaseException, resource: object) -> Outcome | None:
     outcome, package = of_error(error), _package(type(resource))
 
     def is_of_service(cause: BaseException) -> bool:
-        if guesses.is_from_method_of(cause, resource):
+        if _is_from_method_of(cause, resource):
             return True
         if is_interruption(cause):
-            return resource is None or guesses.is_from_package(cause, package)
+            return resource is None or any(module_of(frame).partition(".")[0] == package for frame in frames_of(cause))
         return _is_remote(cause) or (package is not None and package == _package(type(cause)))
 
     return outcome if outcome != NOT_MADE and any(map(is_of_service, leaves(error))) else None
+
+
+def _is_from_method_of(error: BaseException, resource: object) -> bool:
+    """Whether the exception has passed through a method of the object."""
+    methods = (frame for frame in frames_of(error) if frame.f_code.co_varnames[:1] == ("self",))
+    return any(frame.f_locals.get("self", methods) is resource for frame in methods)
 
 
 def classes_of(error: BaseException, kind: str | None = None) -> tuple[str, ...]:
@@ -189,12 +208,12 @@ def is_stream_type(media_type: object) -> bool:
 
 def of_grpc(code: int, text: str = "") -> Outcome:
     """Classifies a gRPC status. `text` is the library's error message."""
-    if guesses.is_unsent_grpc_request(text):
+    if GRPC_UNSENT.search(text):
         return NOT_MADE
     if code in GRPC_FAILURES:
         return FAILURE, f"grpc_{code}", HOST if _names_own_fault(text) else SERVICE
     if code == 8:
-        return (IGNORED, None, SERVICE) if guesses.is_oversized_grpc_message(text) else (THROTTLED, "grpc_8", SERVICE)
+        return (IGNORED, None, SERVICE) if GRPC_OVERSIZED.search(text) else (THROTTLED, "grpc_8", SERVICE)
     return {0: GOOD, 1: (ABANDONED, None, SERVICE), 4: TIMED_OUT}.get(code, (IGNORED, f"grpc_{code}", SERVICE))
 
 
@@ -237,7 +256,7 @@ def _names_own_fault(text: str) -> bool:
 
 
 def _is_timeout(error: BaseException) -> bool:
-    return isinstance(error, TimeoutError) or guesses.is_named_timeout(_names(type(error)))
+    return isinstance(error, TimeoutError) or is_named_timeout(_names(type(error)))
 
 
 def _is_goaway(error: BaseException) -> bool:
@@ -246,7 +265,7 @@ def _is_goaway(error: BaseException) -> bool:
         return False
     if (text := text_of(error)).startswith("<ConnectionTerminated"):
         return "error_code:0," in text
-    return guesses.has_lost_goaway(error)
+    return _has_lost_goaway(error)
 
 
 def of_remote(error: BaseException) -> Outcome | None:
@@ -258,6 +277,23 @@ def of_remote(error: BaseException) -> Outcome | None:
     if _is_timeout(error):
         return TIMED_OUT
     return (FAILURE, "connect", SERVICE) if _is_network_error(error) or _is_errno(error, OWN_FAULTS) else None
+
+
+def _has_lost_goaway(error: BaseException) -> bool:
+    """Whether httpcore has lost a `GOAWAY`, as it does if a response follows the frame in the same read.
+
+    One call then fails with a local protocol error, and the others with a lost connection. The protocol's state is closed,
+    although httpcore has not closed the connection.
+    """
+
+    def state(frame: FrameType, *path: str) -> object:
+        return functools.reduce(lambda thing, name: getattr(thing, name, None), path, frame.f_locals.get("self"))
+
+    return type(error).__name__ in ("LocalProtocolError", "RemoteProtocolError", "ReadError", "WriteError") and any(
+        state(frame, "_h2_state", "state_machine", "state", "name") == "CLOSED" != state(frame, "_state", "name")
+        for frame in frames_of(error.__cause__ or error)
+        if re.fullmatch(r"httpcore2?\._a?sync\.http2", module_of(frame))
+    )
 
 
 def _is_remote(error: BaseException) -> bool:
@@ -372,6 +408,10 @@ FAILURES = (FAILURE, TIMEOUT, THROTTLED)
 SEVERITY = (*FAILURES, ABANDONED, IGNORED, SUCCESS, CANCELLED)  # The first of these decides for a group.
 STREAM_TYPES = ("text/event-stream", "application/x-ndjson", "multipart/x-mixed-replace")
 GRPC_FAILURES = (2, 13, 14, 15)  # UNKNOWN, INTERNAL, UNAVAILABLE, DATA_LOSS
+# gRPC gives a failure of the caller's iterator or serializer the status of a server's error, and an oversized message that of a
+# quota.
+GRPC_UNSENT = re.compile(r'details = "Exception (iterating requests|serializing request)!"')
+GRPC_OVERSIZED = re.compile(r"message (after decompression )?larger than max")
 # Out of sockets, no address, no network, no route.
 OWN_FAULTS = (errno.EMFILE, errno.ENFILE, errno.EADDRNOTAVAIL, errno.ENETDOWN, errno.ENETUNREACH, errno.EHOSTUNREACH)
 OWN_FAULTS_IN_WORDS = (

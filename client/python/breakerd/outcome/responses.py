@@ -2,7 +2,6 @@
 
 import functools
 
-from . import guesses
 from .causes import attribute
 
 # Class attributes of the models of Django, peewee, Tortoise, SQLAlchemy and Pony.
@@ -30,6 +29,4 @@ def _members(kind: type) -> bool | set[str]:
     if members.keys() & {"raise_for_status", "getcode", "getheader"} or kind.__module__ == "unittest.mock":
         return True
     fields = next((members[name] for name in FIELD_LISTS if isinstance(members.get(name), (dict, tuple))), ())
-    if guesses.is_named_response(kind) and ("id" not in fields or "headers" in fields):
-        return True
     return not issubclass(kind, tuple) and {*members, *fields}

@@ -65,21 +65,13 @@ public record Outcome(Result result, String kind, boolean ownFault, Duration ret
    *       acknowledge, {@code KafkaBackoffException}, {@code BpmnError} and Scala's {@code ControlThrowable}.
    *   <li>Abandoned, but retried and given the fallback: {@code GOAWAY received} and {@code too many concurrent streams} from the
    *       JDK's HTTP/2 client.
+   *   <li>An unknown exception with {@code Timeout} in its class name is a timeout.
    *   <li>PostgreSQL's driver reports {@code setQueryTimeout} and {@code Statement.cancel} alike. Through Spring or JPA,
    *       that is a timeout. Through plain JDBC, the call is abandoned and not retried. The server's {@code statement_timeout}
-   *       is always a timeout.
+   *       is always a timeout. A query that is cancelled within a second is always abandoned. One that is cancelled later runs
+   *       the fallback, but through plain JDBC only if the library measured the call's duration.
    *   <li>A policy's {@code exceptions} and {@code ignore} match the exception's class and superclasses, and those of its
    *       causes.
-   * </ul>
-   *
-   * <p>The following heuristics are deprecated. Use {@link Service#classify} instead of relying on them:
-   *
-   * <ul>
-   *   <li>An unknown exception with {@code Timeout} in its class name is a timeout.
-   *   <li>A value that a database driver refuses is recognized by the class that throws the exception. A request that an HTTP
-   *       client refuses to send is recognized by the exception's message.
-   *   <li>A PostgreSQL query that is cancelled within a second is always abandoned. A query that is cancelled later runs the
-   *       fallback. Through plain JDBC, it does so only if the library measured the call's duration.
    * </ul>
    */
   public static Outcome ofException(Throwable error) {

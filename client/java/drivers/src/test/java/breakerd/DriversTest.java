@@ -157,9 +157,6 @@ class DriversTest {
       expect("ignored redis_wrongtype", () -> jedis.lpop("java:text"));
       expect("ignored redis_wrongtype", () -> lettuce.lpop("java:text"));
       expect("ignored redis_err", () -> connection.async().incr("java:text").get());
-      expect("ignored misuse", () -> jedis.set("java:text", (String) null));
-      expect("ignored misuse", () -> jedis.get((String) null));
-      expect("ignored misuse", () -> lettuce.mget());
       jedis.configSet("maxmemory", "1");
       try {
         expect("failure redis_oom", () -> jedis.set("java:text", "b"));

@@ -29,7 +29,6 @@ import java.util.regex.Pattern;
 import java.util.stream.Stream;
 
 /** Classifies results and exceptions. It reads statuses by reflection, so that it depends on no HTTP or gRPC library. */
-@SuppressWarnings("deprecation")
 public final class Classifier {
   private static final int CAUSES_MAX = 10;
   private static final Pattern OWN_FAULTS = Pattern.compile(
@@ -140,23 +139,22 @@ public final class Classifier {
   }
 
   private static Outcome ofCauses(List<Throwable> causes, long tookNanos) {
-    Outcome unrecognized = Outcome.of(Result.FAILURE, causes.get(0).getClass().getSimpleName());
-    Outcome general = unrecognized;
-    Outcome outcome = unrecognized;
+    Outcome general = Outcome.of(Result.FAILURE, causes.get(0).getClass().getSimpleName());
+    Outcome outcome = general;
     Optional<Outcome> answer = Optional.empty();
     for (Throwable cause : causes) {
       Outcome decided = cause instanceof RejectedException ? Outcome.CANCELLED : DECIDED.get(cause);
       String type = ErrorRules.codeOf(cause);
       if (decided != null || type.equals("caller_left")) {
         return Objects.requireNonNullElse(decided, Marks.CALLERS_ACT);
-      } else if (type.equals("caller_fault") || Guesses.isInvalidRequest(cause)) {
+      } else if (type.equals("caller_fault") || ClientErrors.isInvalidRequest(cause)) {
         return Outcome.IGNORED;
       } else if (answer.isEmpty() && ClientErrors.lacksCredentials(cause)) {
         return withClasses(ErrorRules.of("no_credentials"), general, causes);
       } else if (answer.isEmpty() && ClientErrors.isPoolTimeout(cause)) {
         return withClasses(ofPoolTimeout(causes.subList(causes.indexOf(cause) + 1, causes.size())), Outcome.TIMEOUT, causes);
       } else if (DatabaseErrors.isCancelledQuery(cause)) {
-        Outcome cancelled = withClasses(Guesses.ofCancelledQuery(outcome.result() == Result.TIMEOUT, tookNanos), general, causes);
+        Outcome cancelled = withClasses(ofCancelledQuery(outcome.result() == Result.TIMEOUT, tookNanos), general, causes);
         if (tookNanos != 0) {
           decide(cause, cancelled);
         }
@@ -176,10 +174,18 @@ public final class Classifier {
     if (answer.isEmpty() && outcome.result() == Result.FAILURE && isInterruptedTransfer(causes)) {
       return Outcome.ABANDONED;
     }
-    if (outcome == unrecognized && causes.stream().anyMatch(Guesses::isRefusedValue)) {
-      outcome = ErrorRules.of("misuse");
-    }
     return withClasses(answer.orElse(outcome), general, causes);
+  }
+
+  /**
+   * Classifies a cancelled PostgreSQL query, which is how the driver reports both {@code Statement.cancel} and
+   * {@code setQueryTimeout}. The shortest such timeout is a second, and the driver's timer may be slightly early.
+   */
+  private static Outcome ofCancelledQuery(boolean isWrappedAsTimeout, long tookNanos) {
+    if (tookNanos != 0 && tookNanos < 990_000_000) {
+      return Outcome.ABANDONED;
+    }
+    return isWrappedAsTimeout ? Outcome.TIMEOUT : tookNanos == 0 ? Outcome.ABANDONED : Marks.GAVE_UP;
   }
 
   private static Outcome ofPoolTimeout(List<Throwable> reasons) {
@@ -205,7 +211,7 @@ public final class Classifier {
       names.add(general.result() == Result.TIMEOUT ? "timeout" : general.kind());
     }
     for (Throwable cause : causes) {
-      if (outcome.result() != Result.TIMEOUT && Guesses.isNamedTimeout(cause)) {
+      if (outcome.result() != Result.TIMEOUT && isNamedTimeout(cause)) {
         names.add("timeout");
       }
       for (Class<?> type = cause.getClass(); type != Object.class; type = type.getSuperclass()) {
@@ -219,7 +225,7 @@ public final class Classifier {
     boolean isUnresolved = cause instanceof UnknownHostException || cause instanceof UnresolvedAddressException;
     Optional<Outcome> status = statusOf(cause);
     boolean isUnexplained = type.isEmpty() && status.filter(found -> !found.kind().equals("http_408")).isEmpty();
-    if (type.equals("timeout") || isUnexplained && Guesses.isNamedTimeout(cause)
+    if (type.equals("timeout") || isUnexplained && isNamedTimeout(cause)
         || cause instanceof InterruptedIOException && "timeout".equals(cause.getMessage())) {
       return Optional.of(Outcome.TIMEOUT);
     } else if (type.equals("abandoned") || isInterruption(cause) || isDroppedStream(cause)) {
@@ -255,6 +261,10 @@ public final class Classifier {
   /** A web framework turns such an exception into a redirect, a 404 or a similar response. */
   private static Optional<Outcome> ofOwnAnswer(Object status) {
     return status instanceof Integer code && code < 500 && code != 429 ? Optional.of(Outcome.IGNORED) : Optional.empty();
+  }
+
+  private static boolean isNamedTimeout(Throwable error) {
+    return error.getClass().getSimpleName().contains("Timeout");
   }
 
   private static boolean isInterruption(Throwable cause) {

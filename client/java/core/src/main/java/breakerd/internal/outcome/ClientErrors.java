@@ -2,6 +2,7 @@ package breakerd.internal.outcome;
 
 import breakerd.Outcome;
 import breakerd.internal.base.Reflection;
+import java.io.IOException;
 import java.util.Arrays;
 import java.util.NoSuchElementException;
 import java.util.Set;
@@ -26,7 +27,17 @@ public final class ClientErrors {
       + "(\\w+ )?gRPC message exceeds maximum size|message too large"
       + "|(trying to send|sent|received) message (after decompression )?larger than max)");
 
+  /** The JDK's HTTP clients and Apache's refuse a method, or a body that exceeds its length, with these messages. */
+  private static final Pattern INVALID_REQUEST = Pattern.compile("^Invalid HTTP method|^HTTP method TRACE doesn't"
+      + "|^TRACE requests may not|^too many bytes written|Too many bytes in request body");
+
   private ClientErrors() {}
+
+  static boolean isInvalidRequest(Throwable error) {
+    // The message of another class may quote a server's response.
+    return (error instanceof IOException || error instanceof IllegalStateException)
+        && INVALID_REQUEST.matcher(String.valueOf(error.getMessage())).find();
+  }
 
   static boolean isOversizedMessage(Throwable status) {
     return OVERSIZED_MESSAGE.matcher(String.valueOf(status.getMessage())).lookingAt();
