@@ -1,13 +1,14 @@
 //! Claims the folder that keeps an agent's files across reboots, and moves those from beside the socket into it.
 //!
 //! A file is deleted only after all have been copied and synced, so an interruption loses none. If both places have a file, an
-//! agent has run beside the socket since the last move, as after a rollback. The newer file then counts, and the older one
-//! gets the suffix `.old`.
+//! agent has run beside the socket since the last move. The newer file then counts, and the older one gets the suffix `.old-` and
+//! its time. An agent that cannot write to the folder starts from copies of its files, so its newer ones lack nothing.
 
 use std::fs::{self, DirBuilder, File, OpenOptions, TryLockError};
 use std::io::{self, ErrorKind};
 use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt};
 use std::path::Path;
+use std::time::UNIX_EPOCH;
 
 use rustix::fs::{Access, access};
 
@@ -23,29 +24,40 @@ pub struct Claim {
 /// Creates the folder of the user `uid` if it is missing, and takes over the files of the agent at `socket`. It blocks.
 ///
 /// # Errors
-/// If the folder cannot be written, or is another user's or another agent's. The files beside the socket are then untouched.
+/// If the folder cannot be written, or is another user's or another agent's. The files beside the socket then stay there.
 pub fn claim(folder: &Path, uid: u32, socket: &Path) -> io::Result<Claim> {
     // Root can write anywhere, and must leave nothing behind in a folder that it will not use.
     let owner = fs::metadata(folder).map(|found| found.uid());
     if let Some(owner) = owner.ok().filter(|owner| *owner != uid) {
         return Err(io::Error::other(format!("it belongs to user {owner}")));
     }
+    let claim = take_over(folder, socket);
+    if claim.as_ref().is_err_and(|error| error.kind() != ErrorKind::ResourceBusy) {
+        for beside in EXTENSIONS.iter().map(|extension| socket.with_extension(extension)).filter(|file| !file.exists())
+        {
+            // The caller reports that the folder is unusable.
+            copy(&folder.join(beside.file_name().unwrap_or_default()), &beside).ok();
+        }
+    }
+    claim
+}
+
+fn take_over(folder: &Path, socket: &Path) -> io::Result<Claim> {
     DirBuilder::new().recursive(true).mode(0o700).create(folder)?;
     access(folder, Access::WRITE_OK | Access::EXEC_OK)?;
     let claim = lock(&folder.join("agent.lock"))?;
     if !wait_until_closed(&socket.with_extension("state")) {
-        return Err(io::Error::other("the previous agent is still saving its state"));
+        return Err(io::Error::new(ErrorKind::ResourceBusy, "the previous agent is still saving its state"));
     }
-    let mut copied = Vec::new();
-    for source in EXTENSIONS.map(|extension| socket.with_extension(extension)) {
-        let is_copied = copy_into(folder, &source);
+    let sources = Vec::from_iter(
+        EXTENSIONS.iter().map(|extension| socket.with_extension(extension)).filter(|file| file.exists()),
+    );
+    for source in &sources {
         let explain =
             |error: io::Error| io::Error::new(error.kind(), format!("cannot move {}: {error}", source.display()));
-        if is_copied.map_err(explain)? {
-            copied.push(source);
-        }
+        copy_into(folder, source).map_err(explain)?;
     }
-    for source in copied {
+    for source in sources {
         match fs::remove_file(&source) {
             Ok(()) => tracing::info!("moved {} to {}", source.display(), folder.display()),
             Err(error) => {
@@ -66,21 +78,30 @@ fn lock(path: &Path) -> io::Result<Claim> {
             Ok(()) => return Ok(Claim { _lock: file }),
         }
     }
-    Err(io::Error::other("another agent uses it"))
+    Err(io::Error::new(ErrorKind::ResourceBusy, "another agent uses it"))
 }
 
-/// Returns whether `source` exists. The copy keeps its time, by which a later move compares it.
-fn copy_into(folder: &Path, source: &Path) -> io::Result<bool> {
-    let mut file = match File::open(source) {
-        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(false),
-        opened => opened?,
-    };
-    let modified = file.metadata()?.modified()?;
+fn copy_into(folder: &Path, source: &Path) -> io::Result<()> {
     let current = folder.join(source.file_name().unwrap_or_default());
-    let (old, present) =
-        (with_suffix(&current, ".old"), fs::metadata(&current).and_then(|found| found.modified()).ok());
-    let target = if present > Some(modified) { &old } else { &current };
-    let mut copy = create_replacement(target, PRIVATE)?;
+    let modified = |path: &Path| fs::metadata(path)?.modified();
+    let (theirs, ours) = (modified(source)?, modified(&current).ok());
+    let Some(ours) = ours.filter(|ours| *ours != theirs) else { return copy(source, &current) };
+    let since_1970 = ours.min(theirs).duration_since(UNIX_EPOCH).unwrap_or_default();
+    let old = with_suffix(&current, &format!(".old-{}", since_1970.as_millis()));
+    if ours < theirs {
+        copy(&current, &old)?;
+        copy(source, &current)?;
+    } else {
+        copy(source, &old)?;
+    }
+    tracing::warn!("{} and {} differ; the older one is now {}", source.display(), current.display(), old.display());
+    Ok(())
+}
+
+/// Replaces `target` atomically. The copy keeps its time, by which a later move compares it.
+fn copy(source: &Path, target: &Path) -> io::Result<()> {
+    let mut file = File::open(source)?;
+    let (modified, mut copy) = (file.metadata()?.modified()?, create_replacement(target, PRIVATE)?);
     if let Err(error) =
         io::copy(&mut file, &mut copy).and_then(|_| copy.set_modified(modified)).and_then(|()| copy.sync_all())
     {
@@ -88,18 +109,7 @@ fn copy_into(folder: &Path, source: &Path) -> io::Result<bool> {
         fs::remove_file(with_suffix(target, ".new")).ok();
         return Err(error);
     }
-    if let Some(present) = present.filter(|present| *present != modified) {
-        if present < modified {
-            fs::rename(&current, &old)?;
-        }
-        tracing::warn!(
-            "{} and {} both exist; the older one is now {}",
-            source.display(),
-            current.display(),
-            old.display()
-        );
-    }
-    install_replacement(target).map(|()| true)
+    install_replacement(target)
 }
 
 /// All files that an agent may have left, by the extension that replaces the socket's.
@@ -119,7 +129,7 @@ const EXTENSIONS: [&str; 10] = [
 #[cfg(test)]
 mod tests {
     use std::path::PathBuf;
-    use std::time::{Duration, SystemTime};
+    use std::time::Duration;
 
     use super::*;
 
@@ -142,7 +152,7 @@ mod tests {
         fn leave(&self, extension: &str, text: &str, at_seconds: u64) {
             let path = self.socket.with_extension(extension);
             fs::write(&path, text).unwrap();
-            File::open(path).unwrap().set_modified(SystemTime::UNIX_EPOCH + Duration::from_secs(at_seconds)).unwrap();
+            File::open(path).unwrap().set_modified(UNIX_EPOCH + Duration::from_secs(at_seconds)).unwrap();
         }
 
         fn kept(&self, extension: &str) -> String {
@@ -164,16 +174,33 @@ mod tests {
     }
 
     #[test]
-    fn of_two_files_the_newer_counts_and_the_older_is_kept() {
+    fn of_several_files_the_newest_counts_and_the_others_are_kept() {
         let places = Places::new();
-        for (text, at, expected) in [("second", 20, None), ("third", 30, Some("second")), ("first", 10, Some("first"))]
-        {
+        for (text, at) in [("second", 20), ("third", 30), ("first", 10)] {
             places.leave("keys", text, at);
             places.claim().unwrap();
-            if let Some(old) = expected {
-                assert_eq!((places.kept("keys").as_str(), places.kept("keys.old").as_str()), ("third", old));
-            }
         }
+        assert_eq!(
+            ["keys", "keys.old-20000", "keys.old-10000"].map(|file| places.kept(file)),
+            ["third", "second", "first"]
+        );
+    }
+
+    #[test]
+    fn an_agent_that_cannot_use_the_folder_starts_from_copies_of_its_files() {
+        let places = Places::new();
+        places.leave("state", "overrides", 1);
+        drop(places.claim().unwrap());
+        // Not even root can open this as the lock.
+        let lock = places.folder.join("agent.lock");
+        fs::remove_file(&lock).and_then(|()| fs::create_dir(&lock)).unwrap();
+        assert!(places.claim().is_err());
+        assert_eq!(fs::read_to_string(places.socket.with_extension("state")).unwrap(), "overrides");
+        places.leave("state", "overrides and more", 2);
+        assert!(places.claim().is_err());
+        fs::remove_dir(lock).unwrap();
+        places.claim().unwrap();
+        assert_eq!(places.kept("state"), "overrides and more");
     }
 
     #[test]
