@@ -122,7 +122,7 @@ const LIMITS: [Limit; 22] = [
         code: "limit_connections",
         gauge: Gauge::Counter(|driver| driver.engine.counters.connections_refused_full.value()),
         text: "the socket refuses connections, and those applications call without protection; use one client for \
-               each process, and give the agent a hard limit of at least 2,048 open files",
+               each process, or raise a low hard limit of open files",
     },
     Limit {
         code: "limit_open_files",

@@ -141,6 +141,16 @@ class Denials(unittest.TestCase):
         for urls, expected in (([busy], True), ([denying], False), ([busy, denying], False), ([busy, good], False)):
             self.assertEqual(self.is_answered(functools.partial(read, *urls)), expected, urls)
 
+    def test_a_later_failure_does_not_hide_a_denial(self) -> None:
+        def with_backup(status: int) -> None:
+            try:
+                throw(StatusError(status))
+            except StatusError:
+                throw(ConnectionRefusedError())
+
+        for status, expected in ((401, False), (403, False), (503, True)):
+            self.assertEqual(self.is_answered(functools.partial(with_backup, status)), expected, status)
+
     def test_an_earlier_failure_does_not_explain_a_denial(self) -> None:
         def retry(first: Callable[[], object]) -> None:
             try:

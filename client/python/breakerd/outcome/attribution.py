@@ -7,7 +7,7 @@ import re
 from collections.abc import Collection, Iterable
 
 from ..rejected import Rejected
-from .causes import GROUPS_MAX, explicit_causes, members, text_of
+from .causes import GROUPS_MAX, causes, explicit_causes, members, text_of
 from .codes import type_names
 from .marks import mark_of
 from .outcomes import FAILURES, is_interruption, is_negative, of_remote
@@ -23,6 +23,9 @@ def attribution(error: BaseException, listed: Collection[str] = (), depth: int =
     for cause in chain:
         if (mark := mark_of(cause)) and mark.outcome:
             return mark.outcome[0] in FAILURES
+        if cause is error and any(map(_is_refusal, causes(error))):
+            # Even if the handler of that answer has then met an outage elsewhere.
+            return False
         if group := members(cause):
             found = {attribution(member, listed, depth + 1) if depth < GROUPS_MAX else False for member in group}
             return found.pop() if len(found) == 1 else False
@@ -42,6 +45,11 @@ def attribution(error: BaseException, listed: Collection[str] = (), depth: int =
     return _is_listed((name for cause in chain for name in _types_of(cause)), listed) or None
 
 
+def _is_refusal(error: BaseException) -> bool:
+    outcome = of_remote(error)
+    return outcome is not None and outcome[1] in REFUSALS
+
+
 def _types_of(error: BaseException) -> tuple[str, ...]:
     kind: type = type(error)
     return type_names(kind)
@@ -54,6 +62,7 @@ def _is_listed(types: Iterable[str], listed: Collection[str]) -> bool:
 
 
 DENIALS = {"builtins.PermissionError", "django.PermissionDenied"}
+REFUSALS = ("http_401", "http_403", "grpc_7", "grpc_16")
 # An ORM gives these to its own wrappers, and a view to a result that it lacks for any reason.
 VAGUE_KINDS = ("misuse", "no_rows")
 # The errors of a failed transfer that have no kind of their own.
