@@ -42,11 +42,10 @@
       <version>2.4.0</version>
       <scope>test</scope>
     </dependency>
-    <!-- From 1.67, a provider without a span processor records nothing, and the tests of release 0.2.4 have none. -->
     <dependency>
       <groupId>io.opentelemetry</groupId>
       <artifactId>opentelemetry-sdk-trace</artifactId>
-      <version>1.66.0</version>
+      <version>1.69.1</version>
       <scope>test</scope>
     </dependency>
     <dependency>
@@ -80,4 +79,32 @@
       <scope>test</scope>
     </dependency>
   </dependencies>
+  <build>
+    <plugins>
+      <!-- The last release's README runs its example with this file. -->
+      <plugin>
+        <artifactId>maven-dependency-plugin</artifactId>
+        <executions>
+          <execution>
+            <id>last-release</id>
+            <phase>install</phase>
+            <goals>
+              <goal>copy</goal>
+            </goals>
+            <configuration>
+              <artifactItems>
+                <artifactItem>
+                  <groupId>breakerd</groupId>
+                  <artifactId>breakerd-client</artifactId>
+                  <version>${project.version}</version>
+                  <destFileName>breakerd-client-${released.version}.jar</destFileName>
+                </artifactItem>
+              </artifactItems>
+              <outputDirectory>${project.build.directory}</outputDirectory>
+            </configuration>
+          </execution>
+        </executions>
+      </plugin>
+    </plugins>
+  </build>
 </project>
