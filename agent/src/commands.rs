@@ -2,7 +2,7 @@
 
 use breaker_client::commands::{Override, OverrideScope};
 use breaker_client::queries::{Explanation, Queries, Source};
-use breaker_client::views::{CalledInstances, LatencyBaseline, RateLimitUse, Rejections, WorkerUse};
+use breaker_client::views::{CalledInstances, RateLimitUse, Rejections, WorkerUse};
 use breaker_client::wire::{Action, Failure, FailureCode, Request, Response, Verdict};
 use breaker_client::{Applied, AskError};
 use tokio::sync::{mpsc, oneshot};
@@ -64,10 +64,6 @@ impl Commands<'_> {
 
     pub(crate) async fn instances(self, service: String) -> Result<CalledInstances, Failure> {
         self.ask(|answer| Mail::Instances { service, answer }).await?
-    }
-
-    pub(crate) async fn baseline(self, service: String) -> Result<Option<LatencyBaseline>, Failure> {
-        self.ask(|answer| Mail::Baseline { service, answer }).await
     }
 
     pub(crate) async fn rejections(self, service: String) -> Result<Rejections, Failure> {

@@ -186,6 +186,7 @@ pub async fn run<L: Listener>(
     let links = Links {
         mailbox: mailbox.clone(),
         counters: counters.clone(),
+        old_clients: Arc::default(),
         shutdown: stop.clone(),
         page: shared,
         config: shown.clone(),

@@ -227,8 +227,6 @@ struct Asker<'a> {
 
 struct Connection {
     uid: Option<u32>,
-    /// The negotiated protocol version.
-    version: u16,
     /// The calling service, if the client has named it.
     service: Option<Box<str>>,
     /// The services whose calls the client handles.
@@ -369,13 +367,12 @@ impl Driver {
         // Keep events in order: the effects of deadlines come before those of the mail.
         self.flush_effects(now);
         match mail {
-            Mail::Connected { connection, uid, version, outbox } => {
+            Mail::Connected { connection, uid, outbox } => {
                 let outbox = Some(outbox);
                 self.connections.insert(
                     connection,
                     Connection {
                         uid,
-                        version,
                         service: None,
                         served: Vec::new(),
                         reads_page: false,
@@ -417,9 +414,6 @@ impl Driver {
             }
             Mail::Policy { service, answer } => {
                 drop(answer.send(convert::answers::name(&service).map(|name| self.engine.config.show_service(&name))));
-            }
-            Mail::Baseline { service, answer } => {
-                answer.send(convert::answers::latency_baseline(self.engine.services(), &service)).ok();
             }
             Mail::Workers { service, answer } => drop(answer.send(self.queries().workers(now, service.as_deref()))),
             Mail::RateLimits { service, answer } => {

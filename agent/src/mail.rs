@@ -16,7 +16,7 @@ use std::sync::Arc;
 
 use breaker_client::commands::Override;
 use breaker_client::queries::Explanation;
-use breaker_client::views::{CalledInstances, LatencyBaseline, RateLimitUse, Rejections, WorkerUse};
+use breaker_client::views::{CalledInstances, RateLimitUse, Rejections, WorkerUse};
 use breaker_client::wire::{
     Failure, GossipHealth, ProxyKind, ProxyState, Request, RequestFrame, Response, ResponseFrame, waiting, workers,
 };
@@ -62,8 +62,6 @@ pub enum Mail {
         connection: ConnectionId,
         /// The client's user. `None` if unknown, which rules out operator actions.
         uid: Option<u32>,
-        /// The negotiated protocol version.
-        version: u16,
         /// Receives the answers in batches. The driver never blocks on it: if it is full, the answer is lost and the
         /// session closes the connection.
         outbox: mpsc::Sender<Vec<ResponseFrame>>,
@@ -96,8 +94,6 @@ pub enum Mail {
     Override { uid: Option<u32>, request: Override, answer: oneshot::Sender<Response> },
     /// Requests the settings in effect for a service.
     Policy { service: String, answer: oneshot::Sender<Result<Listing, Failure>> },
-    /// Requests a service's usual latency.
-    Baseline { service: String, answer: oneshot::Sender<Option<LatencyBaseline>> },
     /// Requests the instances of a service that this host calls.
     Instances { service: String, answer: oneshot::Sender<Result<CalledInstances, Failure>> },
     /// Requests a service's periods of rejections.

@@ -106,6 +106,7 @@ impl LossAlarm {
             _ if why.may_not_connect() => {
                 "grant access with a group in `socket.owner`, or `socket.mode`, in the agent's configuration"
             }
+            _ if why.is_too_old() => "upgrade the agent, and restart it",
             AskError::NoAgent(_) => "start `breakerd`, or set the socket path in BREAKERD_SOCKET or in the program",
             _ => "check the agent with `breakerctl status`",
         };

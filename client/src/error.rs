@@ -187,15 +187,16 @@ impl AskError {
         Self::NoAgent(why.to_string().into())
     }
 
-    pub(crate) fn too_old(version: u16) -> Self {
-        Self::protocol(format!("{TOO_OLD}{version}"))
+    /// `lack` says how the agent has shown its age.
+    pub(crate) fn too_old(lack: &str) -> Self {
+        Self::protocol(format!("{TOO_OLD}{lack}"))
     }
 
     pub(crate) fn not_an_answer() -> Self {
         Self::protocol("the response does not match the request")
     }
 
-    /// Returns whether the agent's release does not support the request. The request was not sent.
+    /// Returns whether the agent is too old for this client or request, and must be upgraded. The request had no effect.
     #[must_use]
     pub fn is_too_old(&self) -> bool {
         matches!(self, Self::Protocol(why) if why.starts_with(TOO_OLD))
@@ -391,5 +392,5 @@ impl std::error::Error for Rejected {
 /// The message prefix for a denied connection. It is not a variant, so that applications' matches keep working.
 const MAY_NOT_CONNECT: &str = "this process cannot open the socket: ";
 
-/// Marks an [`AskError::Protocol`] for a request that the agent does not support. The enum cannot gain a variant.
-const TOO_OLD: &str = "the agent is too old for this request; its protocol version is ";
+/// Marks an [`AskError::Protocol`] for an agent that must be upgraded. The enum cannot gain a variant.
+const TOO_OLD: &str = "the agent is too old: ";

@@ -69,7 +69,6 @@ mod client;
 mod connection;
 mod counters;
 pub mod deadline;
-mod earlier_names;
 #[doc(hidden)]
 pub mod encoding;
 mod error;
@@ -131,9 +130,6 @@ pub use operators::display::{accounts, documents, duration, explain, rejections,
 pub use operators::{queries, text, views};
 pub use options::{AcquireOptions, DEADLINE_MAX, MeasuredBy, Options};
 pub use wire::{CallReport, Outcome, State};
-
-// The names of earlier releases.
-pub use self::{BulkheadPermit as Placed, BulkheadSlot as Place, RetryPolicy as Attempts};
 
 /// Compiles the README's first example.
 #[cfg(doctest)]

@@ -30,5 +30,5 @@ pub fn plain_of(name: &str) -> &str {
     name.split_once('*').map_or(name, |(_, plain)| plain)
 }
 
-/// Announces a namespace. It has the form of a hello, so that an older agent answers that it has no common version.
+/// Announces a namespace. It has the form of a hello.
 pub const NAMESPACE_HELLO: [u8; HELLO_LEN] = *b"BRKD\x03\x80\x03\x80";

@@ -6,7 +6,6 @@ pub mod commands;
 pub(crate) mod display;
 #[cfg(feature = "_internal")]
 mod fetch;
-mod legacy;
 pub mod queries;
 pub mod text;
 pub mod views;

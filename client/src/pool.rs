@@ -7,7 +7,7 @@
 //!
 //! A process applies the rule by itself, so a stalled or absent agent does not lift it. It keeps each name's last mode
 //! and `max_concurrent`. A process that has never reached an agent applies the rule only with an explicit size or an
-//! in-process breaker. An agent of 0.1.1 or earlier cannot state its mode, so the libraries leave the protection to it.
+//! in-process breaker.
 //!
 //! A call that asks the agent takes a [`Worker`], under a lock. So does every call of a small or busy pool. Otherwise
 //! the page decides alone, and the pool reads those calls from their striped counters.

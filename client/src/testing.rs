@@ -18,13 +18,17 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use bytes::BytesMut;
 use futures_util::{SinkExt, StreamExt};
 use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream, duplex};
-use tokio_util::codec::Framed;
+use tokio_util::codec::{Decoder, FramedRead, FramedWrite};
 
+use crate::wire::waiting::{self, WaitMessage};
+use crate::wire::workers::{self, Mixed, MixedDecoder, PoolReport};
 use crate::wire::{
     AgentCodec, CallReport, Evidence, Failure, FailureCode, FallbackRule, Greeting, HELLO_LEN, Outcome, Permit, Reason,
-    Receipt, Rejection, Request, RequestFrame, Response, ResponseFrame, Retry, Standing, State, Verdict, workers,
+    Receipt, Rejection, Request, RequestFrame, Response, ResponseFrame, Retry, Standing, State, VERSIONS, Verdict,
+    WireError,
 };
 use crate::{Client, Connector, Options, blocking};
 
@@ -122,19 +126,45 @@ impl FakeAgent {
                 Ok(theirs)
             }
         })
+        .for_fake()
     }
 
     /// It ends with the client.
     async fn serve(self, mut stream: DuplexStream) -> Option<()> {
         stream.read_exact(&mut [0; HELLO_LEN]).await.ok()?;
-        // With this version the client keeps no reserve, so only the test rejects calls.
-        stream.write_all(&Greeting::Welcome { version: workers::SINCE - 1 }.to_hello()).await.ok()?;
-        let mut frames = Framed::new(stream, AgentCodec::default());
+        stream.write_all(&Greeting::Welcome { version: VERSIONS.max }.to_hello()).await.ok()?;
+        let (reader, writer) = tokio::io::split(stream);
+        let mut requests = FramedRead::new(reader, RequestDecoder::default());
+        let mut responses = FramedWrite::new(writer, AgentCodec::default());
         loop {
-            let RequestFrame { id, request } = frames.next().await?.ok()?;
-            let response = self.breakers().answer(request);
-            frames.send(&ResponseFrame { id, response }).await.ok()?;
+            if let Mixed::Frame(RequestFrame { id, request }) = requests.next().await?.ok()? {
+                let response = self.breakers().answer(request);
+                responses.send(&ResponseFrame { id, response }).await.ok()?;
+            }
         }
+    }
+}
+
+/// Reads a client's requests and its reports on pools, and skips its other notes.
+#[derive(Debug, Default)]
+#[doc(hidden)]
+pub struct RequestDecoder(MixedDecoder<RequestFrame, PoolReport>);
+
+impl Decoder for RequestDecoder {
+    type Item = Mixed<RequestFrame, PoolReport>;
+    type Error = WireError;
+
+    fn decode(&mut self, buffer: &mut BytesMut) -> Result<Option<Self::Item>, WireError> {
+        while waiting::is_next(buffer) {
+            let Some(message) = workers::decode(buffer)? else { return Ok(None) };
+            if let WaitMessage::Attempt { frame, .. }
+            | WaitMessage::Inner { frame, .. }
+            | WaitMessage::Continued { frame, .. } = message
+            {
+                return Ok(Some(Mixed::Frame(frame)));
+            }
+        }
+        self.0.decode(buffer)
     }
 }
 

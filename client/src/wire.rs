@@ -50,13 +50,6 @@ pub use message::*;
 pub use page::*;
 pub use status::*;
 
-// The names of earlier releases.
-pub use self::{
-    BaselinePage as UsualPage, CALLS_IN_FLIGHT_MAX as UNDER_WAY_MAX, HistoryPage as PastPage,
-    RecordedEvent as PastEvent, SLOT_WORDS as PLACE_WORDS, SLOTS_MAX as PLACES_MAX, ServiceBaseline as ServiceUsual,
-    read_slot as read_place, write_slot as write_place,
-};
-
 use bytes::{Buf, BufMut, BytesMut};
 use serde::{Serialize, de::DeserializeOwned};
 use tokio_util::codec::{Decoder, Encoder};
@@ -65,15 +58,13 @@ use tokio_util::codec::{Decoder, Encoder};
 #[doc(hidden)]
 pub const MAGIC: [u8; 4] = *b"BRKD";
 
-/// The lowest and highest protocol versions this build speaks. Nothing below 6 was ever released. Versions 7 to
-/// 13 add requests, answers and an outcome at the end of their enums and change nothing else ([`Request::spoken_in`]).
-/// From version 14, overrides and key changes are answered once they are on disk, and an order may be answered with the
-/// members that have not confirmed it. From version 15, a kind may be followed by class names ([`CLASS_SEPARATOR`]),
-/// and from version 16 by a wait ([`CallReport::retry_after`]). From version 17, it may mark an entry as late.
-/// Version 18 adds the frames of [`workers`], and version 19 extends them. Version 20 adds held slots and weights,
-/// version 21 second attempts, and version 22 the events of outliers.
+/// The protocol versions that this build speaks.
 #[doc(hidden)]
-pub const VERSIONS: VersionRange = VersionRange { min: 6, max: 22 };
+pub const VERSIONS: VersionRange = VersionRange { min: 22, max: 22 };
+
+/// The release that an older agent or library is told to upgrade to.
+#[doc(hidden)]
+pub const OLDEST_RELEASE: &str = "0.2.5";
 
 /// Begins the frames of `waiting` and `instances`. No id of a request or response begins with this byte.
 const CALLS_MARKER: u8 = 0xFD;

@@ -3,8 +3,6 @@
 //! `fetch` asks one agent for its views. The rest is pure: `usual` finds each service's traffic outside of incidents,
 //! `layout` scales the hosts down, `graph` turns named callers into applications, and `text` writes the file.
 //!
-//! An agent before 0.1.1 cannot answer a capture. As a peer, its callers get equal rates, marked as assumed.
-//!
 //! A capture needs 15 s of traffic. Proxies and unnamed programs get no worker pool, so they never run out of threads.
 //! If some hosts of an application have more users than others, the scenario must describe them as two applications.
 
@@ -27,7 +25,7 @@ use crate::scenario::file::{Changes, File};
 use graph::Graph;
 use layout::Layout;
 
-pub use fetch::{FetchError, Snapshot, fetch};
+pub use fetch::{Snapshot, fetch};
 pub use layout::Limits;
 pub use text::Captured;
 
@@ -35,8 +33,6 @@ pub use text::Captured;
 #[derive(Debug)]
 pub enum CaptureError {
     Agent(AskError),
-    /// The agent's release lacks the views.
-    OldAgent,
     NoTraffic,
     /// The scenario would be invalid, for this reason.
     Invalid(String),
@@ -63,7 +59,6 @@ impl fmt::Display for CaptureError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Agent(error) => write!(f, "cannot capture the cluster: {error}"),
-            Self::OldAgent => f.write_str("this agent is too old for a capture: upgrade it, or ask that of another host"),
             Self::NoTraffic => f.write_str(
                 "the agents have seen no calls for a full 5 s interval in the last five minutes: capture again after at \
                  least 15 s of traffic",
@@ -75,8 +70,8 @@ impl fmt::Display for CaptureError {
 
 impl std::error::Error for CaptureError {}
 
-impl From<FetchError> for CaptureError {
-    fn from(error: FetchError) -> Self {
-        error.0.map_or(Self::OldAgent, Self::Agent)
+impl From<AskError> for CaptureError {
+    fn from(error: AskError) -> Self {
+        Self::Agent(error)
     }
 }

@@ -55,8 +55,7 @@ pub(super) struct Acknowledgements {
 
 #[derive(Debug)]
 struct Waiting {
-    /// `None` if the command was answered at once.
-    reply_to: Option<ReplyTo>,
+    reply_to: ReplyTo,
     response: Response,
     /// The revision that must be saved.
     revision: u64,
@@ -114,25 +113,16 @@ impl Driver {
         };
         let push =
             cluster_override.map(|cluster_override| Push::new(now, cluster_override, self.engine.members.peers()));
-        let mut waiting =
-            Waiting { reply_to: None, response, revision: self.saving.revision(), deadline: now + ANSWER_MAX, push };
+        let waiting =
+            Waiting { reply_to, response, revision: self.saving.revision(), deadline: now + ANSWER_MAX, push };
         // Past the limit, the periodic exchange replicates the override, and the answer lists every peer as
         // unconfirmed.
         let is_full = self.acknowledgements.waiting.len() >= WAITING_MAX;
         if is_full || waiting.is_complete(self.saving.attempted()) {
-            let can_list = self.can_wait(asker);
-            return Some((reply_to, if can_list { self.response_of(now, waiting) } else { waiting.response }));
+            return Some(self.answer_to(now, waiting));
         }
-        let answer = if self.can_wait(asker) {
-            waiting.reply_to = Some(reply_to);
-            None
-        } else {
-            Some((reply_to, waiting.response.clone()))
-        };
-        if waiting.reply_to.is_some() || waiting.push.is_some() {
-            self.acknowledgements.waiting.push(waiting);
-        }
-        answer
+        self.acknowledgements.waiting.push(waiting);
+        None
     }
 
     /// Pushes overrides to the peers that have not answered, and answers the commands that are complete or overdue.
@@ -144,16 +134,11 @@ impl Driver {
             if now < waiting.deadline && !waiting.is_complete(self.saving.attempted()) {
                 waiting.push.iter_mut().for_each(|push| self.push_if_due(now, push));
                 self.acknowledgements.waiting.push(waiting);
-            } else if let Some(reply_to) = waiting.reply_to.take() {
-                let response = self.response_of(now, waiting);
+            } else {
+                let (reply_to, response) = self.answer_to(now, waiting);
                 self.reply(reply_to, response);
             }
         }
-    }
-
-    /// Whether the asker expects a deferred answer. Older client libraries give up after 5 ms.
-    fn can_wait(&self, asker: Asker<'_>) -> bool {
-        self.version(asker).is_none_or(|version| version >= DEFERRED_SINCE)
     }
 
     fn push_if_due(&self, now: MonoTime, push: &mut Push) {
@@ -163,17 +148,17 @@ impl Driver {
     }
 
     /// The answer to a command: for an override, the members that have not confirmed it, if there are any.
-    fn response_of(&mut self, now: MonoTime, waiting: Waiting) -> Response {
+    fn answer_to(&mut self, now: MonoTime, waiting: Waiting) -> (ReplyTo, Response) {
         if self.saving.attempted() < waiting.revision {
             self.report_late_save(now);
         }
-        let Some(push) = waiting.push else { return waiting.response };
+        let Some(push) = waiting.push else { return (waiting.reply_to, waiting.response) };
         let is_unconfirmed =
             |member: &Member| member.presence != Presence::Left && !push.is_applied_by(&HostId::new(&member.node));
         let unconfirmed = self.engine.members.members(now).filter(is_unconfirmed);
         match page(unconfirmed, FRAME_MAX - PAGE_RESERVE, usize::MAX).0 {
-            unconfirmed if unconfirmed.is_empty() => waiting.response,
-            unconfirmed => Response::Members(unconfirmed),
+            unconfirmed if unconfirmed.is_empty() => (waiting.reply_to, waiting.response),
+            unconfirmed => (waiting.reply_to, Response::Members(unconfirmed)),
         }
     }
 }
@@ -189,6 +174,3 @@ const ANSWER_MAX: Duration = Duration::from_millis(800);
 
 /// Most commands that wait at once: all that one connection can have in flight.
 const WAITING_MAX: usize = 1_024;
-
-/// The first protocol version in which these answers are deferred.
-const DEFERRED_SINCE: u16 = 14;

@@ -86,7 +86,6 @@ impl Driver {
     /// Applies the drill to the answer to an acquire: the call may be delayed, failed or rejected.
     pub(super) fn intercept(&mut self, now: MonoTime, asker: Asker<'_>, service: &str, response: Response) -> Response {
         let Response::Granted(granted @ Permit { id: Some(id), timeout_us, .. }) = response else { return response };
-        let version = self.version(asker);
         let source = self.drills.current().map(|_| self.call_source(now, asker, service)).unwrap_or_default();
         let Some(drill) = self.drills.current_mut().filter(|drill| drill.asks(service)) else {
             return Response::Granted(granted);
@@ -97,7 +96,7 @@ impl Driver {
         };
         // A client that picks its own calls has used the real share, not the drill's.
         let ask = Ask { service, holder, timeout: timeout_us.map(Duration::from_micros), is_picked: false, source };
-        let can_wait = version.is_some_and(|version| version >= DELAYED_SINCE);
+        let can_wait = asker.connection.is_some();
         let permit = PermitId::from_u64(id);
         let (registry, mut context) = self.engine.context_for(now, asker.caller());
         let (wait, answer) = match drill.meet(&mut context, ask, can_wait, permit) {
@@ -202,6 +201,3 @@ fn local_host(engine: &mut Engine, now: MonoTime) -> (LocalHost<'_>, Context<'_>
 
 /// Most drills shown.
 const SHOWN_MAX: usize = 20;
-
-/// The first protocol version with `Response::Delayed`.
-const DELAYED_SINCE: u16 = 13;

@@ -188,15 +188,13 @@ impl Engine {
 impl Connection {
     /// Sends events to a watcher, preceded by the count of those it missed. Returns how many were dropped.
     fn notify(&mut self, events: &[Event]) -> u64 {
-        // Leave out events that the client's protocol version lacks.
-        let events: Vec<_> = events.iter().filter(|event| event.since_version() <= self.version).collect();
         let Some(watcher) = self.watch.as_mut().filter(|watcher| watcher.missed > 0 || !events.is_empty()) else {
             return 0;
         };
         let Some(outbox) = &self.outbox else { return 0 };
         let frame = |event| ResponseFrame { id: watcher.id, response: Response::Event(event) };
         let missed = (watcher.missed > 0).then_some(Event::Missed { events: watcher.missed });
-        let batch = missed.into_iter().chain(events.iter().copied().cloned()).map(frame).collect();
+        let batch = missed.into_iter().chain(events.iter().cloned()).map(frame).collect();
         // The rest of the outbox is for answers.
         if outbox.capacity() > IN_FLIGHT_MAX && outbox.try_send(batch).is_ok() {
             watcher.missed = 0;

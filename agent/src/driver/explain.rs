@@ -14,7 +14,7 @@ use super::{Asker, Driver};
 use crate::core::time::MonoTime;
 use crate::encoding::reason;
 
-/// Answers at once the questions that a client of an older agent sends one by one.
+/// Answers the questions that make up an explanation, without waiting.
 struct Turn<'d> {
     driver: RefCell<&'d mut Driver>,
     now: MonoTime,
@@ -52,11 +52,8 @@ impl Source for Turn<'_> {
         })
     }
 
-    fn verdicts(
-        &self,
-        service: Option<&str>,
-    ) -> impl Future<Output = Result<Option<Vec<HostVerdict>>, AskError>> + Send {
-        ready(Ok(service.map(|service| self.driver.borrow_mut().own_verdicts(self.now, service))))
+    fn verdicts(&self, service: Option<&str>) -> impl Future<Output = Result<Vec<HostVerdict>, AskError>> + Send {
+        ready(Ok(service.map(|service| self.driver.borrow_mut().own_verdicts(self.now, service)).unwrap_or_default()))
     }
 
     fn workers(&self, service: Option<String>) -> impl Future<Output = Result<Vec<WorkerUse>, AskError>> + Send {

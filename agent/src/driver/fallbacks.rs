@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use breaker_client::wire::{Failure, FallbackKind, FallbackRule, FallbackUse, LISTED_SUFFIX, Response, VERSIONS};
+use breaker_client::wire::{Failure, FallbackKind, FallbackRule, FallbackUse, LISTED_SUFFIX, Response};
 
+use super::Driver;
 use super::convert::answers;
-use super::{Asker, Driver};
 use crate::config::{Config, Fallback};
 use crate::core::name::ServiceName;
 use crate::core::outcome::Kind;
@@ -32,15 +32,14 @@ enum Usage {
 
 impl Driver {
     /// Returns the service's configured fallback. The request shows that a client uses it.
-    pub(super) fn fallback(&mut self, asker: Asker<'_>, service: &str) -> Result<Response, Failure> {
+    pub(super) fn fallback(&mut self, service: &str) -> Result<Response, Failure> {
         if let Some(service) = service.strip_suffix(LISTED_SUFFIX) {
             let services = listed_errors(&self.engine.config, &answers::name(service)?);
             return Ok(Response::Fallback(FallbackRule::AlternativeServices { services }));
         }
         let name = answers::name(service)?;
         self.mark_fallback_used(&name);
-        let version = self.version(asker).unwrap_or(VERSIONS.max);
-        Ok(Response::Fallback(answers::fallback(self.engine.config.fallback_for(&name), version)))
+        Ok(Response::Fallback(answers::fallback(self.engine.config.fallback_for(&name))))
     }
 
     /// Records which fallbacks a client has tried.

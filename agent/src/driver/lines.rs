@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use breaker_client::wire::{
     CALLS_IN_FLIGHT_MAX, Delayed, FallbackKind, Hold, Pick, Reason, Rejection, Request, RequestFrame, Response,
-    SUCCESSES_MAX, Used, VERSIONS, Waiting,
+    SUCCESSES_MAX, Used, Waiting,
 };
 
 use super::convert::answers;
@@ -83,7 +83,7 @@ impl Driver {
         services.extend(requests.iter().filter_map(|request| self.subscribes_to(turn, request)).map(Arc::from));
         let line = |service: Arc<str>| {
             let (config, name) = (&self.engine.config, answers::name(&service).ok()?);
-            let rule = answers::fallback(config.fallback_for(&name), VERSIONS.max);
+            let rule = answers::fallback(config.fallback_for(&name));
             Some(LineReply::Fallback { service, rule, listed: listed_errors(config, &name) })
         };
         services.into_iter().filter_map(line).collect()

@@ -64,7 +64,7 @@ impl Driver {
             Request::TellUsed { services } => {
                 asker.connection().and_then(|connection| self.take_used(now, connection, &services))
             }
-            Request::Fallback { service } => self.fallback(asker, &service),
+            Request::Fallback { service } => self.fallback(&service),
             Request::Details { service, after, limit } => {
                 self.queries().details(now, service.as_deref(), after.as_deref(), limit)
             }
@@ -100,9 +100,8 @@ impl Driver {
             }
             Request::Events { service, after, within_ms, limit } => {
                 service.as_deref().map(answers::name).transpose().and_then(|service| {
-                    let (service, limit, version) =
-                        (service.as_ref(), answers::page_limit(limit)?, self.version(asker));
-                    let filter = EventFilter { service, after, within_ms, limit, version };
+                    let filter =
+                        EventFilter { service: service.as_ref(), after, within_ms, limit: answers::page_limit(limit)? };
                     Ok(Response::Events(self.recorder.events().page(now, filter)))
                 })
             }
@@ -348,11 +347,6 @@ impl Driver {
             Some(counted) => Receipt { counted: counted.into(), dropped: (calls - counted).into(), untracked: 0 },
             None => Receipt { untracked: calls.into(), ..Receipt::default() },
         })
-    }
-
-    /// The version of the protocol that the asker's connection speaks.
-    pub(super) fn version(&self, asker: Asker<'_>) -> Option<u16> {
-        Some(self.connections.get(&asker.connection?)?.version)
     }
 
     fn query(&self, now: MonoTime, caller: Caller, service: &str) -> Result<Response, Failure> {

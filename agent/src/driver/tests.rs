@@ -50,7 +50,7 @@ use std::time::Duration;
 
 use breaker_client::wire::{
     Action as WireAction, BatchEntry, CallReport, Event, FailureCode, Hold as WireHold, Permit, Pick, Request,
-    RequestFrame, Response, ServiceStatus, State, StatusPage, VERSIONS, WithPeers,
+    RequestFrame, Response, ServiceStatus, State, StatusPage, WithPeers,
 };
 
 use super::*;
@@ -150,7 +150,7 @@ impl Fixture {
         self.connections += 1;
         let connection = ConnectionId(self.connections);
         let (answers, outbox) = mpsc::channel(OUTBOX_MAX);
-        self.driver.apply(self.now, Mail::Connected { connection, uid, version: VERSIONS.max, outbox: answers });
+        self.driver.apply(self.now, Mail::Connected { connection, uid, outbox: answers });
         Client { id: connection, outbox, requests: 0 }
     }
 

@@ -41,9 +41,7 @@ impl Driver {
         // Any report shows that the caller is running.
         let source = self.workers.source(connection, &report.service);
         registry.track_in_flight(&mut context, &report.service, InFlightChange { source, ..InFlightChange::default() });
-        if let Some(member) = member_of(connection, asker.uid, &report)
-            && self.version(asker) >= Some(LOCAL_CALLS_SINCE)
-        {
+        if let Some(member) = member_of(connection, asker.uid, &report) {
             self.workers.shared.set_local(now, member, &report.service, report.held);
         }
         if let Some(update) = self.workers.record(now, connection, asker.uid, &report) {
@@ -156,6 +154,3 @@ pub(super) fn fate(response: &Response) -> Fate {
 
 /// A deferred answer would block the connection's other requests, so a waiting call asks again.
 const ASK_AGAIN_AFTER: Duration = Duration::from_millis(5);
-
-/// From this protocol version, `held` in a shared pool's report counts only the calls without a permit.
-const LOCAL_CALLS_SINCE: u16 = 20;

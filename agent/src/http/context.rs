@@ -150,7 +150,7 @@ impl Source for AskedBy<'_> {
         self.context.query(self.asker.class.is_background(), mail).await.flatten().map(Some).map_err(AskError::Failed)
     }
 
-    async fn verdicts(&self, service: Option<&str>) -> Result<Option<Vec<HostVerdict>>, AskError> {
-        self.context.views.verdicts(service).await.map(Some).map_err(AskError::Failed)
+    async fn verdicts(&self, service: Option<&str>) -> Result<Vec<HostVerdict>, AskError> {
+        self.context.views.verdicts(service).await.map_err(AskError::Failed)
     }
 }

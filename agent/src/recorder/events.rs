@@ -37,8 +37,6 @@ pub(crate) struct EventFilter<'a> {
     pub(crate) after: Option<EventId>,
     pub(crate) within_ms: Option<u64>,
     pub(crate) limit: usize,
-    /// The protocol version of the reader, if it has a connection.
-    pub(crate) version: Option<u16>,
 }
 
 impl Events {
@@ -165,9 +163,7 @@ impl Events {
             }
             previous = number;
             let is_of_it = service.is_none_or(|service| event.concerns(service.as_str()));
-            let is_known = !(event.is_of_limit() || event.is_of_outlier())
-                || wanted.version.is_none_or(|version| event.since_version() <= version);
-            if !is_of_it || !is_known || !is_wanted(at) {
+            if !is_of_it || !is_wanted(at) {
                 continue;
             }
             let event =

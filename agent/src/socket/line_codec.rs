@@ -78,7 +78,6 @@ pub fn parse(line: &str) -> Option<LineRequest> {
                 in_flight: fields.count()?,
                 fallbacks: fields.count()?,
                 answered: fields.count()?,
-                // Revision 0 allows any text in these fields.
                 uses_policy: fields.text() == "1",
                 policy_tried: fields.count().unwrap_or(0),
                 policy_answered: fields.count().unwrap_or(0),
@@ -125,17 +124,14 @@ impl<'l> Fields<'l> {
         Some(self.optional::<u64>().ok()?.unwrap_or(0).try_into().unwrap_or(u32::MAX).min(64 * SUCCESSES_MAX))
     }
 
-    /// Revision 3 allows any text in this field.
     fn wait(&mut self) -> u64 {
         self.text().parse().unwrap_or(0)
     }
 
-    /// Revision 4 allows any text in these fields.
     fn progress(&mut self) -> Option<Progress> {
         Some(Progress { levels: self.text().parse().ok()?, ago: Duration::from_micros(self.text().parse().ok()?) })
     }
 
-    /// Revision 4 allows any text in this field.
     fn pool_kind(&mut self) -> PoolKind {
         if self.text() == "1" { PoolKind::VirtualThreads } else { PoolKind::Unknown }
     }

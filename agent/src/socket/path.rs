@@ -37,7 +37,7 @@ impl ListenPath {
     /// The locations to try if none is configured, best first. Never empty.
     pub fn defaults(environment: &Environment) -> Vec<Self> {
         let named = environment.socket.as_ref().is_some_and(|path| !path.is_empty());
-        let location = |candidate: &client::Place| match candidate.path() {
+        let location = |candidate: &client::SocketLocation| match candidate.path() {
             path if named => Self::given(path.to_path_buf()),
             path if path == Path::new(SYSTEM_SOCKET) => Self { path: path.to_path_buf(), directory: Directory::Shared },
             path => Self { path: path.to_path_buf(), directory: Directory::Private },

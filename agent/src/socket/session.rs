@@ -13,6 +13,7 @@
 mod conversation;
 mod lines;
 mod names;
+mod old_clients;
 mod view;
 
 use std::os::fd::OwnedFd;
@@ -36,6 +37,7 @@ use crate::mail::{ConnectionId, Mail, OUTBOX_MAX};
 use crate::views::Views;
 
 pub use conversation::{IDLE_MAX, WRITE_STALL_MAX};
+pub use old_clients::OldClients;
 
 use conversation::Conversation;
 use lines::LINES_VERSION;
@@ -45,6 +47,7 @@ use lines::LINES_VERSION;
 pub struct Links {
     pub mailbox: mpsc::Sender<Mail>,
     pub counters: Arc<Counters>,
+    pub old_clients: Arc<OldClients>,
     /// Signals shutdown: sessions stop reading, and answer what they have read.
     pub shutdown: CancellationToken,
     /// The shared page, passed to every client whose stream can carry a file descriptor.
@@ -84,7 +87,7 @@ impl StatedNamespace {
 /// # Panics
 /// Only by a bug of ours, and not before the driver was told that the connection is gone.
 pub async fn serve<S: Stream>(mut stream: S, caller: ClientIdentity, links: Links, cut: CancellationToken) {
-    let hello = greet(&mut stream, &links.counters);
+    let hello = greet(&mut stream, caller.uid, &links);
     let Some(Some((version, namespace))) = links.shutdown.run_until_cancelled(hello).await else { return };
     let naming = namespace.naming(&links.config.borrow());
     if version == VIEWS_VERSION {
@@ -96,8 +99,7 @@ pub async fn serve<S: Stream>(mut stream: S, caller: ClientIdentity, links: Link
     let (answers, outbox) = mpsc::channel(OUTBOX_MAX);
     let links = Links { shutdown: links.shutdown.child_token(), ..links };
     let (mailbox, shutdown) = (links.mailbox.clone(), links.shutdown.clone());
-    // The line protocol can express whatever the latest version can.
-    let connected = Mail::Connected { connection, uid, version: version.min(VERSIONS.max), outbox: answers };
+    let connected = Mail::Connected { connection, uid, outbox: answers };
     if mailbox.send(connected).await.is_err() {
         return;
     }
@@ -139,7 +141,8 @@ async fn end_when_renamed(
 
 /// Reads the client's hello. Returns the negotiated version and the stated namespace, or `None` if the connection
 /// should be closed.
-async fn greet<S: Stream>(stream: &mut S, counters: &Counters) -> Option<(u16, StatedNamespace)> {
+async fn greet<S: Stream>(stream: &mut S, uid: Option<u32>, links: &Links) -> Option<(u16, StatedNamespace)> {
+    let counters = &links.counters;
     let hello = match timeout(HELLO_MAX, read_hello(stream)).await {
         Ok(Ok(hello)) => hello,
         // A client that closes without a hello was only checking whether an agent is live.
@@ -163,6 +166,9 @@ async fn greet<S: Stream>(stream: &mut S, counters: &Counters) -> Option<(u16, S
         return Some((LINES_VERSION, namespace));
     }
     counters.connections_no_common_version.one();
+    if theirs.max < VERSIONS.min {
+        links.old_clients.log(uid, theirs.max);
+    }
     let regret = Greeting::NoCommonVersion { agent_max: VERSIONS.max }.to_hello();
     // The connection is closed whether or not this write succeeds.
     timeout(HELLO_MAX, stream.write_all(&regret)).await.ok();

@@ -139,7 +139,7 @@ pub(crate) struct QueuedRequest {
     pub(crate) wait: Option<WaitNote>,
 }
 
-/// What a request tells the agent of waiting, nested and continuing calls. An older agent gets only the request.
+/// What a request tells the agent of waiting, nested and continuing calls.
 #[derive(Debug)]
 pub(crate) enum WaitNote {
     /// The wait is 0 for a call that cannot wait.
@@ -174,8 +174,6 @@ pub(crate) enum ReplyTo {
 #[derive(Debug)]
 pub(crate) struct AgentReply {
     pub(crate) connection: ConnectionNumber,
-    /// The protocol version of that connection.
-    pub(crate) version: u16,
     pub(crate) response: Response,
 }
 

@@ -36,7 +36,6 @@ use crate::fast_path::liveness::Liveness;
 use crate::fast_path::report_batcher::ReportBatcher;
 use crate::instances::{Balancers, CHOICE_INTERVAL, Link};
 use crate::pool::{Due, Pool, REPORT_INTERVAL};
-use crate::wire::instances::{LOOKUPS_SINCE, SECOND_ATTEMPTS_SINCE};
 use crate::wire::waiting::{self, WaitMessage};
 use crate::wire::workers;
 use crate::wire::{BatchEntry, ClientCodec, FRAME_MAX, Request, RequestFrame, Response, Verdict, WireError};
@@ -45,8 +44,6 @@ use crate::wire::{BatchEntry, ClientCodec, FRAME_MAX, Request, RequestFrame, Res
 pub(crate) struct Session {
     answers: FramedRead<ReadHalf<AgentStream>, IncomingDecoder>,
     writer: WriteHalf<AgentStream>,
-    /// The version of the protocol that both sides speak.
-    version: u16,
     out: BytesMut,
     pending: BTreeMap<u32, ReplyTo>,
     next_id: u32,
@@ -85,7 +82,6 @@ pub(crate) struct SharedState {
 impl Session {
     pub(crate) fn new(
         line: AgentStream,
-        version: u16,
         number: ConnectionNumber,
         silence_timeout: Duration,
         SharedState { liveness, backlog, tally, pool, balancers, served }: SharedState,
@@ -94,7 +90,6 @@ impl Session {
         Self {
             answers: FramedRead::new(reader, IncomingDecoder::default()),
             writer,
-            version,
             out: BytesMut::new(),
             pending: BTreeMap::new(),
             next_id: 0,
@@ -116,7 +111,7 @@ impl Session {
         }
     }
 
-    /// Sends this process's service name. An agent that does not understand the request or the name ignores it.
+    /// Sends this process's service name. The agent ignores an invalid one.
     pub(crate) fn introduce(&mut self, service: &str) {
         self.send(QueuedRequest::one_way(Request::Introduce { service: service.to_owned() }, None, 0));
     }
@@ -127,11 +122,15 @@ impl Session {
     }
 
     /// Serves the queue until the connection fails, or the queue is closed and everything is sent.
-    pub(crate) async fn run(&mut self, first: QueuedRequest, queue: &mut QueueReceiver) -> Result<(), AskError> {
-        self.liveness.set_version(self.version);
-        self.pool.ledger().connected(self.version);
+    pub(crate) async fn run(
+        &mut self,
+        link: Link,
+        first: QueuedRequest,
+        queue: &mut QueueReceiver,
+    ) -> Result<(), AskError> {
+        self.pool.ledger().connected();
         self.report_pool(Due::All);
-        self.balancers.set_link(Link::of_version(self.version));
+        self.balancers.set_link(link);
         self.take(first);
         let cut_off = FlushOnDrop { session: self, queue };
         let ended = cut_off.session.serve(cut_off.queue).await;
@@ -207,7 +206,7 @@ impl Session {
                 }
                 () = &mut look, if may_look => {
                     let now = Instant::now();
-                    if let Some(delay) = lag.measure(now).filter(|_| self.version >= waiting::LAG_SINCE) {
+                    if let Some(delay) = lag.measure(now) {
                         let message = WaitMessage::Lag { delay_us: crate::wire::micros(delay) };
                         waiting::encode(&message, &mut self.out).expect("invariant: a duration fits in a frame");
                     }
@@ -249,14 +248,9 @@ impl Session {
     }
 
     fn report_pool(&mut self, due: Due) {
-        if self.version < workers::SINCE {
-            return;
-        }
         let (reports, is_in_use) = self.pool.ledger().take_reports(due);
         self.is_pool_in_use = is_in_use;
-        for mut report in reports {
-            report.details.take_if(|_| self.version < workers::DETAILS_SINCE);
-            report.connections.take_if(|_| self.version < workers::CONNECTIONS_SINCE);
+        for report in reports {
             workers::encode(&report, &mut self.out).expect("invariant: a valid name fits in a frame");
         }
     }
@@ -269,9 +263,7 @@ impl Session {
 
     fn report_choices(&mut self) {
         self.is_choosing = self.balancers.report(Instant::now(), |message| {
-            if self.version >= LOOKUPS_SINCE || matches!(message, WaitMessage::Choice(_)) {
-                waiting::encode(&message, &mut self.out).expect("invariant: a report fits in a frame");
-            }
+            waiting::encode(&message, &mut self.out).expect("invariant: a report fits in a frame");
         });
     }
 
@@ -343,9 +335,6 @@ impl Session {
 
     /// The names matter only together with calls, so they wait for the next request.
     fn send_served(&mut self) {
-        if self.version < waiting::SERVES_SINCE {
-            return;
-        }
         for service in self.served.after(self.served_sent) {
             self.served_sent += 1;
             waiting::encode(&WaitMessage::Serves { service }, &mut self.out)
@@ -360,45 +349,30 @@ impl Session {
         while self.pending.contains_key(&self.next_id) {
             self.next_id = self.next_id.wrapping_add(1);
         }
-        let Some(request) = queued.request.spoken_in(self.version) else {
-            if let ReplyTo::Gathered { .. } = queued.reply {
-                self.gather.answered();
-            }
-            return queued.reply.fail(AskError::too_old(self.version), &self.tally);
-        };
-        let frame = RequestFrame { id: self.next_id, request };
-        let (knows_waits, knows_slots) = (self.version >= waiting::SINCE, self.version >= waiting::HOLDS_SINCE);
+        let frame = RequestFrame { id: self.next_id, request: queued.request };
         let encoded = match queued.wait {
             Some(WaitNote::SecondAttempt(attempt)) => {
-                if self.version >= SECOND_ATTEMPTS_SINCE {
-                    waiting::encode(&WaitMessage::SecondAttempt(*attempt), &mut self.out)
-                        .expect("invariant: a valid name fits in a frame");
-                }
+                waiting::encode(&WaitMessage::SecondAttempt(*attempt), &mut self.out)
+                    .expect("invariant: a valid name fits in a frame");
                 return;
             }
             Some(WaitNote::Slot(message)) => {
-                if knows_slots {
-                    waiting::encode(&message, &mut self.out).expect("invariant: a permit's id fits in a frame");
-                }
+                waiting::encode(&message, &mut self.out).expect("invariant: a permit's id fits in a frame");
                 return;
             }
-            Some(WaitNote::Acquire { wait_us, held, progress: Some(progress) }) if knows_slots => {
+            Some(WaitNote::Acquire { wait_us, held, progress: Some(progress) }) => {
                 let held = held.filter(|held| held.connection == self.number).map(|held| held.id);
                 let (levels, ago_us) = (progress.levels, crate::wire::micros(progress.at.elapsed()));
                 waiting::encode(&WaitMessage::Continued { levels, ago_us, held, wait_us, frame }, &mut self.out)
             }
-            Some(WaitNote::Acquire { wait_us, held: Some(held), .. })
-                if knows_slots && held.connection == self.number =>
-            {
+            Some(WaitNote::Acquire { wait_us, held: Some(held), .. }) if held.connection == self.number => {
                 waiting::encode(&WaitMessage::Inner { held: held.id, wait_us, frame }, &mut self.out)
             }
-            Some(WaitNote::Acquire { wait_us: wait_us @ 1.., .. }) if knows_waits => {
+            Some(WaitNote::Acquire { wait_us: wait_us @ 1.., .. }) => {
                 waiting::encode(&WaitMessage::Attempt { wait_us, frame }, &mut self.out)
             }
-            Some(WaitNote::Report(report)) if knows_waits => {
-                waiting::encode(&WaitMessage::Report(*report), &mut self.out)
-                    .and_then(|()| ClientCodec::default().encode(&frame, &mut self.out))
-            }
+            Some(WaitNote::Report(report)) => waiting::encode(&WaitMessage::Report(*report), &mut self.out)
+                .and_then(|()| ClientCodec::default().encode(&frame, &mut self.out)),
             _ => ClientCodec::default().encode(&frame, &mut self.out),
         };
         match encoded {
@@ -467,7 +441,7 @@ impl Session {
                 _ => entry.forget_slot(),
             },
             ReplyTo::Caller(caller) => {
-                let answer = AgentReply { connection: self.number, version: self.version, response: frame.response };
+                let answer = AgentReply { connection: self.number, response: frame.response };
                 if let Err(Ok(late)) = caller.send(Ok(answer)) {
                     self.give_back(&late);
                 }

@@ -28,7 +28,7 @@ pub struct Environment {
     pub uid: u32,
 }
 
-/// A possible location of the socket. It is also exported under its earlier name, [`Place`].
+/// A possible location of the socket.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum SocketLocation {
     /// A location that the user has named, or one in a directory that only its owner can write.
@@ -36,9 +36,6 @@ pub enum SocketLocation {
     /// A location in the temporary directory, where any user could create it first.
     Shared(PathBuf),
 }
-
-#[doc(hidden)]
-pub use SocketLocation as Place;
 
 impl Environment {
     /// Reads the environment of this process.

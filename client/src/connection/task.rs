@@ -21,7 +21,7 @@ use crate::agent_loss::LossAlarm;
 use crate::counters::LiveCounters;
 use crate::error::AskError;
 use crate::fast_path::liveness::Liveness;
-use crate::instances::Balancers;
+use crate::instances::{Balancers, Link};
 use crate::options::Options;
 use crate::pool::{Pool, Size};
 
@@ -47,6 +47,7 @@ impl ConnectionTask {
         alarm: &Arc<LossAlarm>,
     ) -> Self {
         let pool = Arc::new(Pool::new(connector.workers().unwrap_or(Size::EVENT_LOOP)));
+        pool.ledger().is_off = connector.is_fake();
         Self {
             connector,
             queue,
@@ -119,7 +120,7 @@ impl ConnectionTask {
         })
     }
 
-    async fn serve(&mut self, Welcomed { line, version, page }: Welcomed, first: QueuedRequest) {
+    async fn serve(&mut self, Welcomed { line, page }: Welcomed, first: QueuedRequest) {
         self.shared.tally.connections.one();
         self.alarm.end();
         self.connections += 1;
@@ -129,11 +130,12 @@ impl ConnectionTask {
             self.shared.tally.pages_unread.one();
         }
         self.shared.liveness.connected();
-        let mut session = Session::new(line, version, number, self.silence_timeout, self.shared.clone());
+        let mut session = Session::new(line, number, self.silence_timeout, self.shared.clone());
         if let Some(service) = self.connector.service() {
             session.introduce(service);
         }
-        let Err(error) = session.run(first, &mut self.queue).await else { return };
+        let link = if self.connector.is_fake() { Link::WithoutWeights } else { Link::WithWeights };
+        let Err(error) = session.run(link, first, &mut self.queue).await else { return };
         match &error {
             AskError::Protocol(_) => {
                 self.shared.tally.protocol_errors.one();

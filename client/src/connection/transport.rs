@@ -23,7 +23,7 @@ use crate::error::AskError;
 use crate::fast_path::system;
 use crate::namespace;
 use crate::pool::Size;
-use crate::wire::{Greeting, HELLO_LEN, VERSIONS, VersionRange};
+use crate::wire::{Greeting, HELLO_LEN, OLDEST_RELEASE, VERSIONS, VersionRange};
 
 /// A byte stream to an agent. It must send what is written to it without waiting for a flush.
 pub trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
@@ -43,8 +43,6 @@ pub(crate) enum AgentStream {
 /// A stream on which the agent has said hello.
 pub(crate) struct Welcomed {
     pub(crate) line: AgentStream,
-    /// The version of the protocol that both sides speak.
-    pub(crate) version: u16,
     /// The agent's page, if it has handed one over.
     pub(crate) page: Option<OwnedFd>,
 }
@@ -61,6 +59,8 @@ pub struct Connector {
     is_unix: bool,
     /// The size from `BREAKERD_WORKERS`.
     workers: Option<Size>,
+    /// Whether it leads to the test double, which gives neither limits nor weights.
+    is_fake: bool,
 }
 
 impl std::fmt::Debug for Connector {
@@ -81,7 +81,7 @@ impl Connector {
             let opening = open();
             Box::pin(async move { opening.await.map(|stream| AgentStream::Other(Box::new(stream))) })
         });
-        Self { open, service: None, namespace: None, is_unix: false, workers: None }
+        Self { open, service: None, namespace: None, is_unix: false, workers: None, is_fake: false }
     }
 
     /// Sets the service name by which this process's callers know it. Agents use it to learn the call graph and name
@@ -94,8 +94,8 @@ impl Connector {
     /// Sets the namespace, which separates this client's services from those of the same name elsewhere. An empty
     /// string means no namespace. On a Unix socket the default is `BREAKERD_NAMESPACE`.
     ///
-    /// A namespace has 1 to 63 characters from `A-Z a-z 0-9 . _ -`. With an invalid one, or with an agent that is too
-    /// old for namespaces, the client logs the reason and behaves as without an agent.
+    /// A namespace has 1 to 63 characters from `A-Z a-z 0-9 . _ -`. With an invalid one, the client logs the reason and
+    /// behaves as without an agent.
     #[must_use]
     pub fn in_namespace(self, namespace: &str) -> Self {
         Self { namespace: (!namespace.is_empty()).then(|| namespace.into()), ..self }
@@ -106,6 +106,14 @@ impl Connector {
     #[must_use]
     pub fn without_namespace(self) -> Self {
         Self { namespace: Some(Arc::default()), ..self }
+    }
+
+    pub(crate) fn for_fake(self) -> Self {
+        Self { is_fake: true, ..self }
+    }
+
+    pub(crate) fn is_fake(&self) -> bool {
+        self.is_fake
     }
 
     pub(crate) fn service(&self) -> Option<&str> {
@@ -151,27 +159,17 @@ impl Connector {
         let namespace = std::env::var_os("BREAKERD_NAMESPACE").unwrap_or_default();
         let workers =
             std::env::var_os("BREAKERD_WORKERS").and_then(|value| Size::of_variable(&value.to_string_lossy()));
-        Self { open, service: service.map(Into::into), namespace: None, is_unix: true, workers }
+        Self { open, service: service.map(Into::into), namespace: None, is_unix: true, workers, is_fake: false }
             .in_namespace(&namespace.to_string_lossy())
     }
 
     /// Opens a stream for the binary protocol.
     pub(crate) async fn open(&self) -> Result<Welcomed, AskError> {
-        self.open_for(VERSIONS, |agent_max| {
-            AskError::protocol(format!(
-                "the agent supports protocol versions up to {agent_max}, but this client needs at least {}",
-                VERSIONS.min
-            ))
-        })
-        .await
+        self.open_for(VERSIONS).await
     }
 
-    /// Opens a stream and exchanges hellos on it. `unsupported` makes the error for an agent without these versions.
-    pub(crate) async fn open_for(
-        &self,
-        versions: VersionRange,
-        unsupported: fn(u16) -> AskError,
-    ) -> Result<Welcomed, AskError> {
+    /// Opens a stream and exchanges hellos on it.
+    pub(crate) async fn open_for(&self, versions: VersionRange) -> Result<Welcomed, AskError> {
         let mut hello =
             self.namespace.as_deref().map_or(Ok(Vec::new()), namespace::preface).map_err(AskError::protocol)?;
         hello.extend(versions.to_hello());
@@ -179,15 +177,20 @@ impl Connector {
         let (answer, page) = exchange_hellos(&mut line, &hello).await.map_err(|error| AskError::no_agent(&error))?;
         match Greeting::from_hello(answer) {
             Ok(Greeting::Welcome { version }) if (versions.min..=versions.max).contains(&version) => {
-                Ok(Welcomed { line, version, page })
+                Ok(Welcomed { line, page })
             }
             Ok(Greeting::Welcome { version }) => {
                 Err(AskError::protocol(format!("the agent chose version {version}, which was not offered")))
             }
-            Ok(Greeting::NoCommonVersion { .. }) if self.namespace.is_some() => {
-                Err(AskError::protocol("the agent is too old for namespaces; upgrade it".to_owned()))
+            Ok(Greeting::NoCommonVersion { agent_max }) if agent_max < VERSIONS.min => {
+                Err(AskError::too_old(&format!(
+                    "it speaks protocol version {agent_max}, and this client needs {}; upgrade breakerd to {OLDEST_RELEASE} or later",
+                    VERSIONS.min
+                )))
             }
-            Ok(Greeting::NoCommonVersion { agent_max }) => Err(unsupported(agent_max)),
+            Ok(Greeting::NoCommonVersion { agent_max }) => Err(AskError::protocol(format!(
+                "the agent speaks protocol version {agent_max}, and does not accept this client's; upgrade the client"
+            ))),
             Ok(Greeting::Full) => Err(AskError::AgentFull),
             Err(error) => Err(AskError::protocol(error.to_string())),
         }

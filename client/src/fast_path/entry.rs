@@ -389,9 +389,9 @@ impl ServiceEntry {
         Rejected::by_page(word, self.until(self.ticket.load(Ordering::Acquire)).1)
     }
 
-    /// Returns the current decision and what its permit is for, if the page says that.
+    /// Returns the current decision and what its permit is for.
     pub(crate) fn purpose(&self) -> Option<(Word, Purpose)> {
-        self.word().and_then(|word| Some((word, self.page.purpose(word)?)))
+        self.word().map(|word| (word, word.purpose()))
     }
 
     /// Takes the turn to ask for a probe; `None` if another call has it.

@@ -8,7 +8,6 @@ use std::time::Duration;
 
 use super::page::MappedPage;
 use crate::wire::page_nanos;
-use crate::wire::waiting::HOLDS_SINCE;
 
 /// What a client knows about whether its agent is running.
 #[derive(Debug)]
@@ -18,8 +17,7 @@ pub(crate) struct Liveness {
     uses_page: bool,
     /// Set from when the agent is found unresponsive until its next answer.
     is_silent: AtomicBool,
-    /// Whether an agent is connected that lets requests finish.
-    knows_requests: AtomicBool,
+    is_connected: AtomicBool,
     /// The heartbeat when the last connection ended; [`CONNECTED`] during a connection.
     beat_at_disconnect: AtomicU64,
     /// By how many nanoseconds this process's clock is ahead of the agent's.
@@ -32,7 +30,7 @@ impl Liveness {
             page,
             uses_page,
             is_silent: AtomicBool::new(false),
-            knows_requests: AtomicBool::new(false),
+            is_connected: AtomicBool::new(false),
             beat_at_disconnect: AtomicU64::new(CONNECTED),
             ahead: AtomicI64::new(0),
         }
@@ -62,6 +60,7 @@ impl Liveness {
 
     /// Records a completed handshake. Call it once the page is attached.
     pub(crate) fn connected(&self) {
+        self.is_connected.store(true, Ordering::Relaxed);
         self.beat_at_disconnect.store(CONNECTED, Ordering::Relaxed);
         self.compare_clocks();
         self.answered();
@@ -72,16 +71,12 @@ impl Liveness {
         self.ahead.store(self.page.ahead(), Ordering::Relaxed);
     }
 
-    pub(crate) fn set_version(&self, version: u16) {
-        self.knows_requests.store(version >= HOLDS_SINCE, Ordering::Relaxed);
-    }
-
-    pub(crate) fn knows_requests(&self) -> bool {
-        self.knows_requests.load(Ordering::Relaxed)
+    pub(crate) fn is_connected(&self) -> bool {
+        self.is_connected.load(Ordering::Relaxed)
     }
 
     pub(crate) fn disconnected(&self) {
-        self.knows_requests.store(false, Ordering::Relaxed);
+        self.is_connected.store(false, Ordering::Relaxed);
         self.beat_at_disconnect.store(self.page.beat(), Ordering::Relaxed);
     }
 

@@ -23,8 +23,8 @@ use rustix::mm::{MapFlags, ProtFlags, mmap, mmap_anonymous, munmap};
 
 use super::system;
 use crate::wire::{
-    FEATURE_PURPOSE, PAGE_BEAT, PAGE_CLOCK, PAGE_FEATURES, PAGE_HEADER, PAGE_MAGIC, PAGE_MAX, PAGE_RESTRICTS,
-    PAGE_VERSION, Purpose, SLOT_WORDS, SLOTS_MAX, SharedWord, Word, page_nanos, read_slot,
+    PAGE_BEAT, PAGE_CLOCK, PAGE_HEADER, PAGE_MAGIC, PAGE_MAX, PAGE_RESTRICTS, PAGE_VERSION, SLOT_WORDS, SLOTS_MAX,
+    SharedWord, Word, page_nanos, read_slot,
 };
 
 /// A read-only view of the page. Clones share the mapping.
@@ -94,7 +94,7 @@ impl MappedPage {
         self.at(PAGE_BEAT)
     }
 
-    /// Returns the agent's clock at its last heartbeat, if it publishes that.
+    /// Returns the agent's clock at its last heartbeat; `None` for an empty page.
     pub(crate) fn clock(&self) -> Option<u64> {
         Some(self.at(PAGE_CLOCK)).filter(|clock| *clock != 0)
     }
@@ -104,17 +104,12 @@ impl MappedPage {
         self.at(PAGE_RESTRICTS) != 0
     }
 
-    /// Returns what a decision's permit is for; `None` if the agent is too old to say.
-    pub(crate) fn purpose(&self, word: Word) -> Option<Purpose> {
-        (self.at(PAGE_FEATURES) & FEATURE_PURPOSE != 0).then(|| word.purpose())
-    }
-
     /// By how many nanoseconds our clock is ahead of the agent's; 0 if they are the same clock. A process in another time
     /// namespace has a clock of its own, and the page's times are of the agent's.
     pub(crate) fn ahead(&self) -> i64 {
         let (ours, agents) = (page_nanos(), self.at(PAGE_CLOCK));
         let ahead = i64::try_from(ours).unwrap_or(i64::MAX) - i64::try_from(agents).unwrap_or(i64::MAX);
-        // Older agents do not publish their clock, and the value is only as fresh as the last heartbeat.
+        // An empty page has no clock, and the value is only as fresh as the last heartbeat.
         if agents == 0 || ahead.unsigned_abs() < SAME_CLOCK { 0 } else { ahead }
     }
 
@@ -204,7 +199,7 @@ mod tests {
             page.ahead()
         };
         let (now, day) = (page_nanos(), 86_400_000_000_000);
-        assert_eq!(ahead(0), 0, "an older agent");
+        assert_eq!(ahead(0), 0, "no clock");
         assert_eq!(ahead(now), 0);
         assert_eq!(ahead(now.saturating_sub(SAME_CLOCK / 2)), 0, "a beat ago");
         assert!((ahead(now + day) + i64::try_from(day).unwrap()).unsigned_abs() < SAME_CLOCK);

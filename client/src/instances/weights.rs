@@ -12,6 +12,7 @@ use crate::wire::instances::{self, Weights};
 pub(crate) enum Link {
     #[default]
     Down,
+    /// For the test double, and for a name that the agent does not weigh.
     WithoutWeights,
     WithWeights,
 }
@@ -50,12 +51,6 @@ pub(super) struct WeightFeed {
     is_offer_due: bool,
     /// When a choice last waited for the weights until its deadline.
     pub(super) late_at: Option<Instant>,
-}
-
-impl Link {
-    pub(crate) fn of_version(version: u16) -> Self {
-        if version >= instances::SINCE { Self::WithWeights } else { Self::WithoutWeights }
-    }
 }
 
 impl WeightFeed {

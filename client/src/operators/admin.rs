@@ -47,7 +47,7 @@ impl Client {
         Queries(self)
     }
 
-    /// Fetches a cluster view; `None` if the agent's release has none.
+    /// Fetches a cluster view.
     ///
     /// # Errors
     /// [`AskError`] if there is no answer.
@@ -56,11 +56,11 @@ impl Client {
     pub async fn view<T: serde::de::DeserializeOwned>(
         &self,
         request: &crate::operators::views::ViewRequest,
-    ) -> Result<Option<T>, AskError> {
+    ) -> Result<T, AskError> {
         super::fetch::fetch(self.connector(), request, self.deadline()).await
     }
 
-    /// Returns the history with one request, unless the agent is too old for that.
+    /// Returns the history with one request.
     ///
     /// # Errors
     /// [`AskError`] if there is no answer.
@@ -70,13 +70,21 @@ impl Client {
         &self,
         query: &super::views::HistoryQuery,
     ) -> Result<super::views::HistoryView, AskError> {
-        match self.view(&super::views::ViewRequest::FullHistory(query.clone())).await? {
-            Some(view) => Ok(view),
-            None => self.legacy_history(query.clone()).await,
-        }
+        self.view(&super::views::ViewRequest::FullHistory(query.clone())).await
     }
 
-    /// Sends a command; `None` if the agent's release does not know it.
+    /// Exchanges hellos on a connection of its own. Views and commands have no version, so they do not show an old agent.
+    ///
+    /// # Errors
+    /// [`AskError`] if the agent does not welcome this client.
+    #[cfg(feature = "_internal")]
+    #[doc(hidden)]
+    pub async fn check_version(&self) -> Result<(), AskError> {
+        let opened = tokio::time::timeout(self.deadline(), self.connector().open()).await;
+        opened.unwrap_or(Err(AskError::Late(self.deadline()))).map(drop)
+    }
+
+    /// Sends a command.
     ///
     /// # Errors
     /// [`AskError`] if there is no answer, or the agent did not carry it out.
@@ -85,7 +93,7 @@ impl Client {
     pub async fn command<T: serde::de::DeserializeOwned>(
         &self,
         command: &crate::operators::commands::Command,
-    ) -> Result<Option<T>, AskError> {
+    ) -> Result<T, AskError> {
         super::fetch::fetch(self.connector(), command, self.deadline()).await
     }
 
@@ -152,7 +160,7 @@ impl Client {
     /// Returns the details that accompany the status, for one service or all.
     ///
     /// # Errors
-    /// [`AskError`] if there is no answer; [`AskError::Protocol`] if the agent is too old for this request.
+    /// [`AskError`] if there is no answer.
     pub async fn details(&self, service: Option<&str>) -> Result<DetailsPage, AskError> {
         self.queries().details(Selection::of(service)).await
     }
@@ -160,7 +168,7 @@ impl Client {
     /// Returns the proxies of all hosts, and the health checks of one service or of all unhealthy ones.
     ///
     /// # Errors
-    /// [`AskError`] if there is no answer; [`AskError::Protocol`] if the agent is too old for this request.
+    /// [`AskError`] if there is no answer.
     pub async fn mesh(&self, service: Option<&str>) -> Result<Mesh, AskError> {
         self.queries().mesh(service).await
     }
@@ -168,7 +176,7 @@ impl Client {
     /// Returns this host's latencies and warnings, for one service or all.
     ///
     /// # Errors
-    /// [`AskError`] if there is no answer; [`AskError::Protocol`] if the agent is too old for this request.
+    /// [`AskError`] if there is no answer.
     pub async fn latency(&self, service: Option<&str>) -> Result<Vec<ServiceLatency>, AskError> {
         self.queries().latency(Selection::of(service)).await
     }
@@ -176,7 +184,7 @@ impl Client {
     /// Returns baselines, exceeded latency limits and deploys in progress, for one service or all.
     ///
     /// # Errors
-    /// [`AskError`] if there is no answer; [`AskError::Protocol`] if the agent is too old for this request.
+    /// [`AskError`] if there is no answer.
     pub async fn baseline(&self, service: Option<&str>) -> Result<Vec<ServiceBaseline>, AskError> {
         self.queries().baselines(Selection::of(service)).await
     }
@@ -185,7 +193,7 @@ impl Client {
     /// by name.
     ///
     /// # Errors
-    /// [`AskError`] if there is no answer; [`AskError::Protocol`] if the agent is too old for this request.
+    /// [`AskError`] if there is no answer.
     pub async fn hosts(&self, service: &str) -> Result<Vec<PeerDigest>, AskError> {
         self.queries().hosts(service).await
     }
@@ -193,7 +201,7 @@ impl Client {
     /// Returns past events, oldest first, optionally limited to one service and to the period `within`.
     ///
     /// # Errors
-    /// [`AskError`] if there is no answer; [`AskError::Protocol`] if the agent is too old for this request.
+    /// [`AskError`] if there is no answer.
     pub async fn events(&self, service: Option<&str>, within: Option<Duration>) -> Result<EventsPage, AskError> {
         self.queries().events(service, within).await
     }
@@ -228,9 +236,7 @@ impl Client {
     /// [`AskError`] if there is no answer, or the agent did not do it.
     pub async fn apply(&self, operation: Operation, reach: Reach) -> Result<Applied, AskError> {
         let members = if reach == Reach::Cluster { self.members().await? } else { Vec::new() };
-        let (unconfirmed, version) = self.send_operation(operation, reach).await?;
-        // An older agent does not wait for confirmations.
-        let unconfirmed = if version < CONFIRMS_SINCE { members.clone() } else { unconfirmed };
+        let unconfirmed = self.send_operation(operation, reach).await?;
         let notices = self.queries().notices_after_command().await;
         Ok(Applied::new(&members, &unconfirmed, &notices))
     }
@@ -245,8 +251,8 @@ impl Client {
         self.apply(Operation { reason, ..operation }, Reach::Cluster).await
     }
 
-    /// Returns the members that have not confirmed the action, and the agent's protocol version.
-    async fn send_operation(&self, operation: Operation, reach: Reach) -> Result<(Vec<Member>, u16), AskError> {
+    /// Returns the members that have not confirmed the action.
+    async fn send_operation(&self, operation: Operation, reach: Reach) -> Result<Vec<Member>, AskError> {
         let Operation { service, action, lasting, reason } = operation;
         let for_ms = lasting.map(|time| u64::try_from(time.as_millis()).unwrap_or(u64::MAX));
         let request = match reach {
@@ -255,8 +261,8 @@ impl Client {
         };
         let answer = self.exchange(request, None, self.deadline().saturating_add(COMMAND_WAIT)).await?;
         match answer.response {
-            Response::Done => Ok((Vec::new(), answer.version)),
-            Response::Members(unconfirmed) => Ok((unconfirmed, answer.version)),
+            Response::Done => Ok(Vec::new()),
+            Response::Members(unconfirmed) => Ok(unconfirmed),
             _ => Err(AskError::not_an_answer()),
         }
     }
@@ -326,7 +332,7 @@ impl Client {
     /// Returns the latest incidents of one service or all, for the cluster or this host.
     ///
     /// # Errors
-    /// [`AskError`] if there is no answer; [`AskError::Protocol`] if the agent is too old for this request.
+    /// [`AskError`] if there is no answer.
     pub async fn incidents(&self, service: Option<&str>, reach: Reach) -> Result<IncidentsPage, AskError> {
         self.queries().incidents(service, reach == Reach::Cluster).await
     }
@@ -351,7 +357,7 @@ impl Client {
     /// Returns recent drills, newest first.
     ///
     /// # Errors
-    /// [`AskError`] if there is no answer; [`AskError::Protocol`] if the agent is too old for this request.
+    /// [`AskError`] if there is no answer.
     pub async fn drills(&self) -> Result<Vec<DrillReport>, AskError> {
         self.queries().drills().await
     }
@@ -396,12 +402,12 @@ impl Source for &Client {
 
     #[cfg(feature = "_internal")]
     async fn snapshot(&self, service: &str) -> Result<Option<crate::operators::queries::Explanation>, AskError> {
-        self.command(&crate::operators::commands::Command::Explain { service: service.to_owned() }).await
+        self.command(&crate::operators::commands::Command::Explain { service: service.to_owned() }).await.map(Some)
     }
 
     #[cfg(feature = "_internal")]
     async fn workers(&self, service: Option<String>) -> Result<Vec<crate::operators::views::WorkerUse>, AskError> {
-        Ok(self.command(&crate::operators::commands::Command::Workers { service }).await?.unwrap_or_default())
+        self.command(&crate::operators::commands::Command::Workers { service }).await
     }
 
     #[cfg(feature = "_internal")]
@@ -409,42 +415,20 @@ impl Source for &Client {
         &self,
         service: Option<String>,
     ) -> Result<Vec<crate::operators::views::RateLimitUse>, AskError> {
-        Ok(self.command(&crate::operators::commands::Command::RateLimits { service }).await?.unwrap_or_default())
+        self.command(&crate::operators::commands::Command::RateLimits { service }).await
     }
 
     #[cfg(feature = "_internal")]
     async fn instances(&self, service: &str) -> Result<crate::operators::views::CalledInstances, AskError> {
         let command = crate::operators::commands::Command::Instances { service: service.to_owned() };
-        Ok(self.command(&command).await?.unwrap_or_default())
+        self.command(&command).await
     }
 
     #[cfg(feature = "_internal")]
-    async fn rejections(&self, service: &str) -> Result<Option<crate::operators::views::Rejections>, AskError> {
-        self.command(&crate::operators::commands::Command::Rejections { service: service.to_owned() }).await
-    }
-
-    #[cfg(feature = "_internal")]
-    async fn latency_baseline(
-        &self,
-        service: &str,
-    ) -> Result<Option<crate::operators::views::LatencyBaseline>, AskError> {
-        Ok(self
-            .command(&crate::operators::commands::Command::Baseline { service: service.to_owned() })
-            .await?
-            .flatten())
-    }
-
-    #[cfg(feature = "_internal")]
-    async fn verdicts(
-        &self,
-        service: Option<&str>,
-    ) -> Result<Option<Vec<crate::operators::views::HostVerdict>>, AskError> {
+    async fn verdicts(&self, service: Option<&str>) -> Result<Vec<crate::operators::views::HostVerdict>, AskError> {
         self.view(&crate::operators::views::ViewRequest::Verdicts { service: service.map(str::to_owned) }).await
     }
 }
 
 /// Added to the deadline of a command, because the agent waits up to 800 ms for its disk and its peers.
 const COMMAND_WAIT: Duration = Duration::from_secs(1);
-
-/// The first protocol version in which the agent reports confirmations.
-const CONFIRMS_SINCE: u16 = 14;

@@ -44,11 +44,6 @@ pub enum Command {
         /// The service's name.
         service: String,
     },
-    /// Answered by this host's [`LatencyBaseline`](crate::operators::views::LatencyBaseline), or `null` if it has none.
-    Baseline {
-        /// The service's name.
-        service: String,
-    },
 }
 
 /// An operator's action on a service.

@@ -13,31 +13,29 @@ use crate::operators::commands::UNKNOWN_REQUEST;
 use crate::operators::views::{VIEW_REQUEST_MAX, VIEWS_VERSION};
 use crate::wire::{Failure, FailureCode, VersionRange};
 
-/// Returns the answer, or `None` if the agent's release does not know the request.
 pub(crate) async fn fetch<T: DeserializeOwned>(
     connector: &Connector,
     request: &impl Serialize,
     deadline: Duration,
-) -> Result<Option<T>, AskError> {
+) -> Result<T, AskError> {
     let mut line = serde_json::to_vec(request).map_err(|error| AskError::protocol(error.to_string()))?;
     line.push(b'\n');
     if line.len() as u64 > VIEW_REQUEST_MAX {
         let text = format!("the request is longer than {VIEW_REQUEST_MAX} bytes");
         return Err(AskError::Failed(Failure { code: FailureCode::InvalidArgument, text }));
     }
-    let opening = connector.open_for(VersionRange { min: VIEWS_VERSION, max: VIEWS_VERSION }, AskError::too_old);
-    let stream = match timeout(deadline, opening).await.unwrap_or(Err(AskError::Late(deadline))) {
-        Err(error) if error.is_too_old() => return Ok(None),
-        opened => opened?.line,
-    };
+    let opening = connector.open_for(VersionRange { min: VIEWS_VERSION, max: VIEWS_VERSION });
+    let stream = timeout(deadline, opening).await.unwrap_or(Err(AskError::Late(deadline)))?.line;
     let deadline = deadline.saturating_add(PEERS_WAIT);
     let answer = timeout(deadline, exchange(stream, &line)).await.map_err(|_late| AskError::Late(deadline))?;
     let answer = answer.map_err(|error| AskError::no_agent(&error))?;
     let answer: Result<T, Failure> =
         serde_json::from_slice(&answer).map_err(|error| AskError::protocol(format!("malformed answer: {error}")))?;
     match answer {
-        Err(failure) if failure.text.starts_with(UNKNOWN_REQUEST) => Ok(None),
-        answer => answer.map(Some).map_err(AskError::Failed),
+        Err(failure) if failure.text.starts_with(UNKNOWN_REQUEST) => {
+            Err(AskError::too_old("it does not know this request; upgrade it"))
+        }
+        answer => answer.map_err(AskError::Failed),
     }
 }
 

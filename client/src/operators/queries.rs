@@ -1,7 +1,7 @@
 //! Reads the agent's state: follows the pages of an answer, and joins the answers that make up a status.
 //!
-//! `breakerctl` and the agent's HTTP interface share this. An answer that the agent is too old to give is empty. Every
-//! other error is returned. Pagination that does not advance, or never ends, is a protocol error.
+//! `breakerctl` and the agent's HTTP interface share this. Every error is returned. Pagination that does not advance, or
+//! never ends, is a protocol error.
 
 mod status;
 
@@ -16,17 +16,14 @@ use crate::wire::{
 
 pub use status::{Explanation, FullStatus};
 
-/// A way to the agent's driver.
+/// A way to the agent's driver. A source leaves out the answers that its callers never need, which are then empty.
 pub trait Source {
     /// Sends one request. [`Response::Failed`] becomes an error.
     fn send(&self, request: Request) -> impl Future<Output = Result<Response, AskError>> + Send;
 
-    /// The host's verdicts of one service or of all, in order of name; `None` if the agent is too old to give them.
-    fn verdicts(
-        &self,
-        _service: Option<&str>,
-    ) -> impl Future<Output = Result<Option<Vec<HostVerdict>>, AskError>> + Send {
-        async { Ok(None) }
+    /// The host's verdicts of one service or of all, in order of name.
+    fn verdicts(&self, _service: Option<&str>) -> impl Future<Output = Result<Vec<HostVerdict>, AskError>> + Send {
+        async { Ok(Vec::new()) }
     }
 
     /// A whole explanation from one moment; `None` if it must be joined from single answers.
@@ -34,12 +31,12 @@ pub trait Source {
         async { Ok(None) }
     }
 
-    /// The fullest worker pools, of one service or of all. An older agent has none.
+    /// The fullest worker pools, of one service or of all.
     fn workers(&self, _service: Option<String>) -> impl Future<Output = Result<Vec<WorkerUse>, AskError>> + Send {
         async { Ok(Vec::new()) }
     }
 
-    /// The rate limits of one service and its ancestors, or of all, in order of name. An older agent has none.
+    /// The rate limits of one service and its ancestors, or of all, in order of name.
     fn rate_limits(
         &self,
         _service: Option<String>,
@@ -47,17 +44,17 @@ pub trait Source {
         async { Ok(Vec::new()) }
     }
 
-    /// The instances of a service that the host calls. An older agent has none.
+    /// The instances of a service that the host calls.
     fn instances(&self, _service: &str) -> impl Future<Output = Result<CalledInstances, AskError>> + Send {
         async { Ok(CalledInstances::default()) }
     }
 
-    /// A service's periods of rejections; `None` if the agent is too old to give them.
+    /// A service's periods of rejections.
     fn rejections(&self, _service: &str) -> impl Future<Output = Result<Option<Rejections>, AskError>> + Send {
         async { Ok(None) }
     }
 
-    /// A service's usual latency; `None` if it is unknown, or the agent is too old to give it.
+    /// A service's usual latency; `None` if it is unknown.
     fn latency_baseline(
         &self,
         _service: &str,
@@ -149,10 +146,9 @@ impl<S: Source> Queries<S> {
 
     /// The agent's own problems.
     pub async fn notices(&self) -> Result<Vec<Reason>, AskError> {
-        match self.0.send(Request::Details { service: None, after: None, limit: 1 }).await {
-            Ok(Response::Details(page)) => Ok(page.notices),
-            Ok(_) => Err(AskError::not_an_answer()),
-            Err(error) => empty_if_too_old(Err(error)),
+        match self.0.send(Request::Details { service: None, after: None, limit: 1 }).await? {
+            Response::Details(page) => Ok(page.notices),
+            _ => Err(AskError::not_an_answer()),
         }
     }
 
@@ -267,11 +263,6 @@ impl<S: Source> Queries<S> {
         }
         Err(endless(subject))
     }
-}
-
-/// Replaces the answer of an agent that is too old for the request with an empty one. Other errors stay.
-pub fn empty_if_too_old<T: Default>(answer: Result<T, AskError>) -> Result<T, AskError> {
-    answer.or_else(|error| if error.is_too_old() { Ok(T::default()) } else { Err(error) })
 }
 
 fn endless(subject: &str) -> AskError {

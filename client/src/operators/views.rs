@@ -47,15 +47,6 @@ pub enum ViewRequest {
         /// The service's name.
         service: String,
     },
-    /// Answered by a [`HistoryView`].
-    History {
-        /// Only this service and its endpoints.
-        service: Option<String>,
-        /// The length of the period, in milliseconds.
-        since_ms: u64,
-        /// Whether to cover all hosts instead of this one.
-        cluster: bool,
-    },
     /// Answered by a [`HistoryView`] that uses no cached reports.
     FullHistory(HistoryQuery),
     /// Answered by a list of [`HostVerdict`], in order of name.
@@ -131,7 +122,7 @@ pub fn some_of(names: &[String], total: u64) -> String {
 /// The most incidents in an answer.
 pub const INCIDENTS_LISTED: usize = 20;
 
-/// The version that selects this protocol in a hello. An older agent answers that it has no version in common.
+/// The version that selects this protocol in a hello.
 pub const VIEWS_VERSION: u16 = 0x8001;
 
 /// The longest request in bytes, including its line feed.

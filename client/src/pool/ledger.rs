@@ -20,7 +20,7 @@ use crate::request::RequestId;
 use crate::reserve::scopes::{Level, Place, Scopes, State};
 use crate::reserve::{Admission, Connections, Ending, Endpoint, PooledName, Reserve, ServicePool, Usage, service_of};
 use crate::wire::Reason;
-use crate::wire::workers::{Limits, PoolDetails, PoolReport, ReserveMode, SINCE, SizeSource};
+use crate::wire::workers::{Limits, PoolDetails, PoolReport, ReserveMode, SizeSource};
 
 /// Identifies a call in its pool. Later calls have higher numbers.
 pub(crate) type WorkerId = u64;
@@ -33,7 +33,8 @@ pub(crate) struct Ledger {
     origin: Instant,
     pub(crate) has_local_breaker: bool,
     pub(crate) is_connected: bool,
-    has_old_agent: bool,
+    /// Set for the test double, with which only the test rejects calls.
+    pub(crate) is_off: bool,
     /// Whether every call takes a worker.
     is_exact: bool,
     /// The calls in flight to all services.
@@ -143,7 +144,7 @@ impl Ledger {
             origin: Instant::now(),
             has_local_breaker: false,
             is_connected: false,
-            has_old_agent: false,
+            is_off: false,
             is_exact: size.is_small(),
             total: 0,
             waiting: 0,
@@ -177,8 +178,8 @@ impl Ledger {
         }
     }
 
-    pub(crate) fn connected(&mut self, version: u16) {
-        (self.is_connected, self.has_old_agent) = (true, version < SINCE);
+    pub(crate) fn connected(&mut self) {
+        self.is_connected = true;
         self.settle(Instant::now());
     }
 
@@ -416,16 +417,19 @@ impl Ledger {
 
     /// Applies the rule in the service's mode.
     fn admit(&mut self, now: Instant, service: usize, usage: Usage) -> Admission {
+        if self.is_off {
+            return Admission::Allow;
+        }
         let is_wanted =
             self.size.source == SizeSource::Option || self.has_local_breaker || self.connections(service).is_some();
-        let unstated = if is_wanted && !self.has_old_agent { ReserveMode::Enforce } else { ReserveMode::Off };
+        let unstated = if is_wanted { ReserveMode::Enforce } else { ReserveMode::Off };
         let mode = self.shares[service].limits.as_ref().map_or(unstated, |limits| limits.mode);
-        let (now, has_old_agent) = (now - self.origin, self.has_old_agent);
+        let now = now - self.origin;
         let held =
             Connections { own: self.roots[self.shares[service].root].held, endpoint: self.shares[service].held() };
         let Share { root, endpoint, pooled, .. } = &mut self.shares[service];
         let Root { reserve, pool, .. } = &mut self.roots[*root];
-        if let Some(until) = reserve.awaits_agent(now, usage).filter(|_| !has_old_agent) {
+        if let Some(until) = reserve.awaits_agent(now, usage) {
             return Admission::WaitUntil(until);
         }
         let mut decide = || match pool.admit(pooled, now, held, usage, reserve) {

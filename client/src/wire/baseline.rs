@@ -1,4 +1,4 @@
-//! The baselines that the agent has learned, and current deviations from them. Since version 11 of the protocol.
+//! The baselines that the agent has learned, and current deviations from them.
 
 use std::fmt;
 

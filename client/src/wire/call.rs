@@ -80,8 +80,7 @@ impl CallReport {
         Self { kind: Some(self.kind.unwrap_or_default() + LATE_SUFFIX), ..self }
     }
 
-    /// Removes the wait, for agents before version 16.
-    pub(crate) fn drop_retry_after(&mut self) {
+    fn drop_retry_after(&mut self) {
         if let Some((word, Some(_))) = self.kind.as_deref().map(split_retry_after) {
             self.kind = Some(word.to_owned()).filter(|word| !word.is_empty());
         }
@@ -92,7 +91,7 @@ impl CallReport {
         Self { kind: self.kind.map(|kind| kind + REFUSED_SUFFIX), ..self }
     }
 
-    /// Removes that class, for agents before version 15 and for the test double.
+    /// Removes that class, for the test double.
     pub(crate) fn drop_class(&mut self) {
         if let Some(kind) = &mut self.kind {
             *kind = kind.replace(REFUSED_SUFFIX, "");
@@ -161,7 +160,6 @@ pub struct BatchEntry {
 /// A throttled call (429) is a soft failure. An ignored call is not counted, and a cancelled call was never made. An
 /// abandoned call is one whose caller stopped waiting: it counts as a timeout if it had run much longer than the
 /// baseline latency, and otherwise is not counted.
-// `abandoned` exists since protocol version 7.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "_schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
@@ -192,16 +190,16 @@ pub enum Origin {
 /// Longest kind of failure, in bytes.
 const KIND_MAX: usize = 64;
 
-/// Separates a kind from the class names of its exception, and those from each other. Since version 15.
+/// Separates a kind from the class names of its exception, and those from each other.
 pub const CLASS_SEPARATOR: char = '\u{1f}';
 
-/// The class by which the agent tells a refused connection from a lost one. Since version 15.
+/// The class by which the agent tells a refused connection from a lost one.
 const REFUSED_SUFFIX: &str = "\u{1f}ECONNREFUSED";
 
-/// Precedes a wait in milliseconds at the end of a kind. Since version 16.
+/// Precedes a wait in milliseconds at the end of a kind.
 const RETRY_AFTER_PREFIX: &str = "\u{1f}retry_after_ms=";
 
-/// Ends the kind of a late report. Since version 17.
+/// Ends the kind of a late report.
 const LATE_SUFFIX: &str = "\u{1f}late=1";
 
 /// The suffix of an override's reason that sends the override to all regions of a fleet. An agent that does not support

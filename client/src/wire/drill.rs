@@ -1,5 +1,4 @@
-//! Drills, which fail or delay the calls of some hosts on purpose, and how the breakers reacted. Since version 13 of
-//! the protocol.
+//! Drills, which fail or delay the calls of some hosts on purpose, and how the breakers reacted.
 
 use serde::{Deserialize, Serialize};
 

@@ -2,7 +2,7 @@
 //!
 //! Each host reports its own participation in a cluster trip. Probes are the host's, but the trips' numbers are the
 //! cluster's, so that the streams of several hosts can be merged. The entry event carries the full evaluation of the
-//! trip condition, which is not available later. Since version 8 of the protocol, the agent also keeps recent events
+//! trip condition, which is not available later. The agent also keeps recent events
 //! for reading afterwards.
 
 use std::fmt;
@@ -67,7 +67,6 @@ pub enum Event {
         why: ShareChange,
     },
     /// A warning about a service's latency or failure rate began or ended.
-    // Since protocol version 10.
     Warning {
         /// The name of the service.
         service: String,
@@ -79,7 +78,6 @@ pub enum Event {
         over: bool,
     },
     /// A service exceeded a latency limit of its policy. A `warning` event marks the end.
-    // Since protocol version 11.
     TooSlow {
         /// The name of the service.
         service: String,
@@ -89,7 +87,6 @@ pub enum Event {
         exceeded: LimitExceeded,
     },
     /// A deploy of a service was announced.
-    // Since protocol version 11.
     Deploy {
         /// The name of the service.
         service: String,
@@ -153,22 +150,6 @@ impl Event {
     #[must_use]
     pub fn is_of_limit(&self) -> bool {
         matches!(self, Self::Exceeded { reason, .. } if LIMIT_CODES.contains(&reason.code.as_str()))
-    }
-
-    /// Returns the protocol version that added this event.
-    #[must_use]
-    pub fn since_version(&self) -> u16 {
-        match self {
-            _ if self.is_of_outlier() => 22,
-            _ if self.is_of_limit() => 18,
-            Self::TooSlow { .. } | Self::Deploy { .. } => 11,
-            Self::Warning { .. } => 10,
-            Self::Transition { .. }
-            | Self::Exceeded { .. }
-            | Self::Missed { .. }
-            | Self::Opening { .. }
-            | Self::Share { .. } => 6,
-        }
     }
 }
 

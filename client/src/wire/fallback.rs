@@ -31,8 +31,7 @@ pub enum FallbackRule {
     },
     /// Turn off the feature that needs the call.
     FeatureOff,
-    /// Call other services, beginning with the one that is likely to respond soonest. Since protocol version 12; older
-    /// clients receive [`Self::AlternativeServices`] instead.
+    /// Call other services, beginning with the one that is likely to respond soonest.
     BestService {
         /// The names of those services.
         services: Vec<String>,

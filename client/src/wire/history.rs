@@ -1,4 +1,4 @@
-//! Five weeks of service history, and fallback counts. Since version 8 of the protocol.
+//! Five weeks of service history, and fallback counts.
 
 use serde::{Deserialize, Serialize};
 

@@ -1,4 +1,4 @@
-//! Incidents, with what began them and what they cost. Since version 11 of the protocol.
+//! Incidents, with what began them and what they cost.
 
 use serde::{Deserialize, Serialize};
 

@@ -110,15 +110,6 @@ pub fn encode(mut weights: Weights, buffer: &mut BytesMut) -> Result<(), WireErr
 pub const TEST_SUFFIX: &str = "\u{1f}test";
 pub const OUT_SUFFIX: &str = "\u{1f}out";
 
-/// The protocol version that added these frames.
-pub const SINCE: u16 = 20;
-
-/// The protocol version that added [`SecondAttempt`].
-pub const SECOND_ATTEMPTS_SINCE: u16 = 21;
-
-/// The protocol version that added [`Lookup`], and the note that a test begins.
-pub const LOOKUPS_SINCE: u16 = 22;
-
 /// So many of the longest addresses fit in a line.
 pub const ADDRESSES_PER_LOOKUP: usize = 64;
 

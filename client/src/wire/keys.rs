@@ -1,4 +1,4 @@
-//! The keys of gossip, as operators see and change them. All of it came with version 8 of the protocol.
+//! The keys of gossip, as operators see and change them.
 
 use std::fmt;
 

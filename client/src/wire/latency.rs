@@ -1,4 +1,4 @@
-//! How long calls take, and warnings of services that are slower than usual. Since version 10 of the protocol.
+//! How long calls take, and warnings of services that are slower than usual.
 
 use serde::{Deserialize, Serialize};
 

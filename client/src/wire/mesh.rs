@@ -1,4 +1,4 @@
-//! Proxies that follow the agents' decisions, and health checks. Since version 9 of the protocol.
+//! Proxies that follow the agents' decisions, and health checks.
 
 use serde::{Deserialize, Serialize};
 

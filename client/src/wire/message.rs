@@ -110,7 +110,7 @@ pub enum Request {
         /// Path of the service.
         service: String,
     },
-    /// The details that accompany a status. Answered by [`Response::Details`]. Since version 7.
+    /// The details that accompany a status. Answered by [`Response::Details`].
     Details {
         /// Only this service, without paging.
         service: Option<String>,
@@ -120,12 +120,12 @@ pub enum Request {
         limit: u32,
     },
     /// Long-running calls without a permit; replaces the previous report for these services. If the connection ends
-    /// before they do, they count as abandoned. Answered by [`Response::Done`]. Since version 7.
+    /// before they do, they count as abandoned. Answered by [`Response::Done`].
     TellWaiting {
         /// At most [`super::BATCH_MAX`] services.
         services: Vec<Waiting>,
     },
-    /// What has happened, the oldest first. Answered by [`Response::Events`]. Since version 8.
+    /// What has happened, the oldest first. Answered by [`Response::Events`].
     Events {
         /// Only to this service.
         service: Option<String>,
@@ -136,13 +136,13 @@ pub enum Request {
         /// The most events to return; the agent may send fewer, to stay within a frame.
         limit: u32,
     },
-    /// What each host says of a service, this one included. Answered by [`Response::Hosts`]. Since version 8.
+    /// What each host says of a service, this one included. Answered by [`Response::Hosts`].
     Hosts {
         /// Path of the service.
         service: String,
     },
     /// An operator's action on every host of the cluster, those that start later included. Answered by
-    /// [`Response::Done`] when this host has followed it. Needs the rights of [`Request::Operate`]. Since version 8.
+    /// [`Response::Done`] when this host has followed it. Needs the rights of [`Request::Operate`].
     Order {
         /// Path of the service.
         service: String,
@@ -154,49 +154,47 @@ pub enum Request {
         reason: Option<String>,
     },
     /// Read the configuration again. Answered by [`Response::Reloaded`] when it holds. Needs the rights of
-    /// [`Request::Operate`]. Since version 8.
+    /// [`Request::Operate`].
     Reload,
     /// How much the agent logs from now on, in the words of `RUST_LOG`. Answered by [`Response::Done`]. Needs the
-    /// rights of [`Request::Operate`]. Since version 8.
+    /// rights of [`Request::Operate`].
     Log {
         /// Such as `debug`.
         filter: String,
     },
     /// Which hosts have which keys of gossip. Answered by [`Response::Keys`]. Needs the rights of [`Request::Operate`].
-    /// Since version 8.
     Keys,
     /// Change the keys of gossip in the whole cluster. Answered by [`Response::Keys`], as things are when this host has
-    /// followed. Needs the rights of [`Request::Operate`]. Since version 8.
+    /// followed. Needs the rights of [`Request::Operate`].
     ChangeKeys {
         /// How.
         change: KeyChange,
         /// Also if that locks hosts out.
         force: bool,
     },
-    /// What a service, or all of them, have been through in the last five weeks. Answered by [`Response::Past`]. Since version 8.
+    /// What a service, or all of them, have been through in the last five weeks. Answered by [`Response::Past`].
     Past {
         /// Only this service.
         service: Option<String>,
         /// On all hosts together, or on this one.
         cluster: bool,
     },
-    /// Which fallbacks were tried since the last report. Answered by [`Response::Done`]. Since version 8.
+    /// Which fallbacks were tried since the last report. Answered by [`Response::Done`].
     TellFallbacks {
         /// At most [`super::BATCH_MAX`].
         uses: Vec<FallbackUse>,
     },
-    /// The proxies of all hosts, and what health checks say. Answered by [`Response::Mesh`]. Since version 9.
+    /// The proxies of all hosts, and what health checks say. Answered by [`Response::Mesh`].
     Mesh {
         /// The check of this service; without it, those in trouble.
         service: Option<String>,
     },
     /// Which service is at this end of the connection, so that the agent learns who calls whom. Answered by [`Response::Done`].
-    /// Since version 10.
     Introduce {
         /// Its name, as others call it.
         service: String,
     },
-    /// How long calls take, and which services are slower than usual. Answered by [`Response::Latency`]. Since version 10.
+    /// How long calls take, and which services are slower than usual. Answered by [`Response::Latency`].
     Latency {
         /// Only this service, without paging.
         service: Option<String>,
@@ -205,7 +203,7 @@ pub enum Request {
         /// The most services to return; the agent may send fewer, to stay within a frame.
         limit: u32,
     },
-    /// Baselines, exceeded latency limits and deploys in progress. Answered by [`Response::Usual`]. Since version 11.
+    /// Baselines, exceeded latency limits and deploys in progress. Answered by [`Response::Usual`].
     Usual {
         /// Only this service, without paging.
         service: Option<String>,
@@ -214,7 +212,7 @@ pub enum Request {
         /// The most services to return; the agent may send fewer, to stay within a frame.
         limit: u32,
     },
-    /// The latest incidents of one service, or of all. Answered by [`Response::Incidents`]. Since version 11.
+    /// The latest incidents of one service, or of all. Answered by [`Response::Incidents`].
     Incidents {
         /// Only this service.
         service: Option<String>,
@@ -222,7 +220,7 @@ pub enum Request {
         cluster: bool,
     },
     /// Have calls fail on purpose. Answered by [`Response::Drills`] when it has begun. Needs the rights of
-    /// [`Request::Operate`]. Since version 13.
+    /// [`Request::Operate`].
     Drill {
         /// Path of the service.
         service: String,
@@ -230,9 +228,8 @@ pub enum Request {
         faults: Faults,
     },
     /// End the drill that is going on. Answered by [`Response::Drills`]. Needs the rights of [`Request::Operate`].
-    /// Since version 13.
     EndDrill,
-    /// The last drills, the newest first. Answered by [`Response::Drills`]. Since version 13.
+    /// The last drills, the newest first. Answered by [`Response::Drills`].
     Drills,
 }
 
@@ -272,7 +269,6 @@ pub enum Action {
     /// Like `force_close`, and also reset the backoff.
     Reset,
     /// Announce a deploy of the service.
-    // Since protocol version 11.
     Deploy,
 }
 
@@ -330,29 +326,29 @@ pub enum Response {
     Located(Located),
     /// What to do instead of a call.
     Fallback(FallbackRule),
-    /// The details that accompany a status. Since version 7.
+    /// The details that accompany a status.
     Details(DetailsPage),
-    /// What has happened. Since version 8.
+    /// What has happened.
     Events(EventsPage),
-    /// What each host that has had trouble with a service says of it, in order of name. Since version 8.
+    /// What each host that has had trouble with a service says of it, in order of name.
     Hosts(Vec<PeerDigest>),
-    /// The configuration was read again. Since version 8.
+    /// The configuration was read again.
     Reloaded(Reloaded),
-    /// Which hosts have which keys of gossip. Since version 8.
+    /// Which hosts have which keys of gossip.
     Keys(KeysPage),
-    /// What services have been through. Since version 8.
+    /// What services have been through.
     Past(HistoryPage),
-    /// The proxies of all hosts, and what health checks say. Since version 9.
+    /// The proxies of all hosts, and what health checks say.
     Mesh(Mesh),
-    /// How long calls take. Since version 10.
+    /// How long calls take.
     Latency(LatencyPage),
-    /// Baselines. Since version 11.
+    /// Baselines.
     Usual(BaselinePage),
-    /// Recent incidents. Since version 11.
+    /// Recent incidents.
     Incidents(IncidentsPage),
-    /// The answer to an acquire that holds once the caller has waited. Since version 13.
+    /// The answer to an acquire that holds once the caller has waited.
     Delayed(Delayed),
-    /// The last drills, the newest first. Since version 13.
+    /// The last drills, the newest first.
     Drills(Vec<DrillReport>),
 }
 

@@ -40,20 +40,20 @@ pub const PAGE_HEADER: usize = 8;
 #[doc(hidden)]
 pub const PAGE_BEAT: usize = 3;
 
-/// The header word with the agent's clock at the last beat ([`page_nanos`]); 0 for older agents. A reader in another
+/// The header word with the agent's clock at the last beat ([`page_nanos`]). A reader in another
 /// time namespace needs it, because its own clock differs.
 #[doc(hidden)]
 pub const PAGE_CLOCK: usize = 4;
 
-/// The header word with feature bits; 0 for older agents.
+/// The header word with feature bits.
 #[doc(hidden)]
 pub const PAGE_FEATURES: usize = 5;
 
-/// The feature bit that says that decisions carry a [`Purpose`]. Without it, those bits belong to the generation.
+/// The feature bit that says that decisions carry a [`Purpose`]. The libraries of 0.2.5 ignore purposes without it.
 #[doc(hidden)]
 pub const FEATURE_PURPOSE: u64 = 1;
 
-/// The header word that is not 0 while the agent may reject a call to some service; 0 for older agents.
+/// The header word that is not 0 while the agent may reject a call to some service.
 #[doc(hidden)]
 pub const PAGE_RESTRICTS: usize = 6;
 
@@ -208,7 +208,7 @@ impl Word {
         Self(self.0 & !(PURPOSE_MAX << PURPOSE_AT) | bits << PURPOSE_AT)
     }
 
-    /// Returns the purpose, which is valid if the page has [`FEATURE_PURPOSE`]. The unassigned value is a limit.
+    /// Returns the purpose. The unassigned value is a limit.
     #[inline]
     #[must_use]
     pub fn purpose(self) -> Purpose {

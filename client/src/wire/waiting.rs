@@ -69,20 +69,8 @@ pub fn encode(message: &WaitMessage, buffer: &mut BytesMut) -> Result<(), WireEr
     Codec::<(), (u8, &WaitMessage)>::default().encode(&(CALLS_MARKER, message), buffer)
 }
 
-/// The protocol version that added these frames.
-pub const SINCE: u16 = 19;
-
-/// The protocol version that added held slots and continuing calls.
-pub const HOLDS_SINCE: u16 = 20;
-
 /// The most waiting calls of one client.
 pub const WAITING_MAX: u32 = 100_000;
-
-/// The protocol version that added `Serves`.
-pub const SERVES_SINCE: u16 = 20;
-
-/// The protocol version that added `Lag`.
-pub const LAG_SINCE: u16 = 22;
 
 /// The most services that one client serves.
 pub const SERVED_MAX: usize = 64;

@@ -1,4 +1,4 @@
-//! A client's reports on its worker pools, and the agent's limits in reply. Since version 18 of the protocol.
+//! A client's reports on its worker pools, and the agent's limits in reply.
 //!
 //! The enums of requests and responses are frozen. So these frames have no id, and begin with a byte that no id does.
 
@@ -25,10 +25,10 @@ pub struct PoolReport {
     /// The calls that the client has rejected for this pool since its last report, and those that shadow mode allowed.
     pub rejected: u32,
     pub would_reject: u32,
-    /// From version 19. A client that sends them asks again after a rejection with the code `pool_wait`.
+    /// A client that sends them asks again after a rejection with the code `pool_wait`.
     #[serde(skip_serializing_if = "Option::is_none", deserialize_with = "trailing")]
     pub details: Option<PoolDetails>,
-    /// The size of the service's own pool. From version 20, and only after details.
+    /// The size of the service's own pool. It is sent only after details.
     #[serde(skip_serializing_if = "Option::is_none", deserialize_with = "trailing")]
     pub connections: Option<u32>,
 }
@@ -58,11 +58,11 @@ pub enum PoolKind {
     /// Each process accepts requests even while its threads are busy.
     RequestsByProcess,
     Tasks,
-    /// Each request has a virtual thread, so no smaller pool lies behind the default size. From version 20.
+    /// Each request has a virtual thread, so no smaller pool lies behind the default size.
     VirtualThreads,
 }
 
-/// Tells the agent which workers of a shared pool the calls hold. From version 19. It gets no reply.
+/// Tells the agent which workers of a shared pool the calls hold. It gets no reply.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum WorkerNote {
     /// The following acquires are for the request with this number, inside `depth` other calls. With 0, they hold no worker.
@@ -156,7 +156,7 @@ pub fn is_note_next(buffer: &[u8]) -> bool {
     buffer.get(LENGTH_LEN) == Some(&NOTE_MARKER)
 }
 
-/// Reads a last field that earlier versions omit.
+/// Reads a last field that the sender may omit.
 #[expect(clippy::unnecessary_wraps, reason = "serde requires this signature")]
 fn trailing<'de, D: Deserializer<'de>, T: Deserialize<'de>>(deserializer: D) -> Result<Option<T>, D::Error> {
     Ok(Option::deserialize(deserializer).unwrap_or(None))
@@ -177,11 +177,6 @@ pub fn decode<T: DeserializeOwned>(buffer: &mut BytesMut) -> Result<Option<T>, W
 pub fn encode<T: Serialize>(message: &T, buffer: &mut BytesMut) -> Result<(), WireError> {
     Codec::<(), (u8, &T)>::default().encode(&(MARKER, message), buffer)
 }
-
-/// The protocol version that added these frames.
-pub const SINCE: u16 = 18;
-pub const DETAILS_SINCE: u16 = 19;
-pub const CONNECTIONS_SINCE: u16 = 20;
 
 /// The largest size of a pool.
 pub const WORKERS_MAX: u32 = 1_000_000;

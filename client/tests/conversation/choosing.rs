@@ -1,4 +1,4 @@
-//! Choosing among instances: with weights, with an older agent, and alone.
+//! Choosing among instances: with weights, with the test double, and alone.
 
 mod agent;
 mod repeating;

@@ -2,15 +2,18 @@
 //!
 //! It uses the agent's side of the real codec, over an in-memory stream (for paused time) or a real socket (for real
 //! processes). It has no breaker: what it says is the test's decision, one [`Reaction`] per request, and what it says
-//! first on a connection is a [`Hello`].
+//! first on a connection is a [`Hello`]. `views` derives its views and commands from the same closure.
+
+mod views;
 
 use std::path::PathBuf;
 use std::time::Duration;
 
-use breaker_client::wire::workers::{self, Limits, Mixed, MixedDecoder, PoolReport, ReserveMode};
+use breaker_client::testing::RequestDecoder;
+use breaker_client::wire::workers::{self, Limits, Mixed, PoolReport, ReserveMode};
 use breaker_client::wire::{
-    AgentCodec, DetailsPage, Evidence, Greeting, HELLO_LEN, Permit, Reason, Receipt, Rejection, Request, RequestFrame,
-    Response, ResponseFrame, Retry, Standing, State, VERSIONS, VersionRange,
+    AgentCodec, DetailsPage, Evidence, Greeting, HELLO_LEN, Permit, Reason, Receipt, Rejection, Request, Response,
+    ResponseFrame, Retry, Standing, State, VERSIONS, VersionRange,
 };
 use breaker_client::{Client, Connector, Options};
 use futures_util::{SinkExt, StreamExt};
@@ -135,7 +138,7 @@ async fn serve<S, F>(
     heard: mpsc::UnboundedSender<Mixed<Request, PoolReport>>,
 ) where
     S: AsyncRead + AsyncWrite + Unpin,
-    F: FnMut(&Request) -> Reaction,
+    F: FnMut(&Request) -> Reaction + Send,
 {
     let mut offered = [0; HELLO_LEN];
     if stream.read_exact(&mut offered).await.is_err() {
@@ -143,9 +146,12 @@ async fn serve<S, F>(
     }
     let offered = VersionRange::from_hello(offered).expect("the client says hello");
     if offered.min == breaker_client::views::VIEWS_VERSION {
-        // It stands for an agent without cluster views.
-        let regret = Greeting::NoCommonVersion { agent_max: VERSIONS.max };
-        return stream.write_all(&regret.to_hello()).await.expect("the client listens");
+        let ask = |request: Request| {
+            let reaction = answer(&request);
+            let _ = heard.send(Mixed::Frame(request));
+            reaction
+        };
+        return views::serve(stream, ask).await;
     }
     assert_eq!(offered, VERSIONS);
     match hello {
@@ -157,7 +163,7 @@ async fn serve<S, F>(
         return;
     }
     let (reader, writer) = tokio::io::split(stream);
-    let mut incoming = FramedRead::new(reader, MixedDecoder::<RequestFrame, PoolReport>::default());
+    let mut incoming = FramedRead::new(reader, RequestDecoder::default());
     let mut frames = FramedWrite::new(writer, AgentCodec::default());
     while let Some(Ok(frame)) = incoming.next().await {
         let frame = match frame {

@@ -170,6 +170,21 @@ async fn an_agent_of_another_version_or_none_at_all_fails_open() {
 }
 
 #[tokio::test]
+async fn an_old_agent_is_named_as_the_reason_for_unguarded_calls() {
+    for (agent_max, is_too_old, advice) in [
+        (VERSIONS.min - 1, true, "upgrade breakerd to 0.2.5 or later"),
+        (VERSIONS.max + 1, false, "upgrade the client"),
+    ] {
+        let (client, _ear) =
+            in_memory(&deadline(5_000), Hello::Greeting(Greeting::NoCommonVersion { agent_max }), friendly);
+        let why = why(&client.acquire("a").await.unwrap());
+        let text = why.to_string();
+        assert!(why.is_too_old() == is_too_old && text.contains(advice), "{text}");
+        assert!(text.contains(&format!("version {agent_max}")), "{text}");
+    }
+}
+
+#[tokio::test]
 async fn garbage_for_an_answer_fails_open_and_ends_the_connection() {
     let garbage: [&'static [u8]; 4] = [
         b"\xff\xff\xff\xff",

@@ -1,16 +1,15 @@
-//! Gathering a status: a part that fails is an error, unless the agent is too old to have it.
+//! Gathering a status: a part that fails is an error.
 
 use std::mem::discriminant;
 
 use breaker_client::wire::{
-    BaselinePage, Cost, DetailsPage, DrillReport, DrillState, EventsPage, Failure, FailureCode, Faults, Greeting,
-    Incident, IncidentReport, IncidentsPage, LatencyPage, Mesh, Request, Response, ServiceBaseline, Standing, State,
-    Verdict, WithPeers,
+    BaselinePage, DetailsPage, DrillReport, DrillState, EventsPage, Failure, FailureCode, Faults, Greeting,
+    LatencyPage, Mesh, Request, Response, ServiceBaseline, Standing, Verdict, WithPeers,
 };
 use breaker_client::{AskError, Options};
 
 use crate::breakerctl::{breakerctl, code, err, out, page};
-use crate::fake::{Hello, OnSocket, Reaction, WELCOME, friendly, in_memory, unused_path};
+use crate::fake::{Hello, OnSocket, PATIENCE, Reaction, WELCOME, friendly, in_memory, unused_path};
 
 /// Answers every part of a status, for an agent with one service.
 pub(crate) fn healthy(request: &Request) -> Reaction {
@@ -24,7 +23,6 @@ pub(crate) fn healthy(request: &Request) -> Reaction {
         Request::Events { .. } => Response::Events(EventsPage::default()),
         Request::Hosts { .. } => Response::Hosts(Vec::new()),
         Request::Drills => Response::Drills(Vec::new()),
-        Request::Incidents { .. } => Response::Incidents(IncidentsPage::default()),
         Request::Members => Response::Members(Vec::new()),
         Request::Operate { .. } => Response::Done,
         other => return friendly(other),
@@ -65,14 +63,26 @@ async fn view_fails_when_any_of_its_requests_fails() {
 }
 
 #[tokio::test]
-async fn views_work_with_the_oldest_agent() {
-    let agent = OnSocket::start_at(unused_path(), Hello::Greeting(Greeting::Welcome { version: 6 }), healthy);
+async fn every_verb_says_that_an_old_agent_must_be_upgraded() {
+    // It would answer views and commands, as old agents do.
+    let hello = Hello::Greeting(Greeting::NoCommonVersion { agent_max: 21 });
+    let agent = OnSocket::start_at(unused_path(), hello, healthy);
     for command in
-        [&["status"][..], &["status", "a"], &["explain", "a"], &["members"], &["check", "a"], &["reset", "a"]]
+        ["status", "status --cluster", "top", "explain a", "history", "incidents", "check a", "reset a", "watch"]
     {
-        let ended = breakerctl(&agent.path, command).await;
-        assert_eq!((code(&ended), err(&ended).as_str()), (0, ""), "{command:?}");
+        let ended = breakerctl(&agent.path, &command.split(' ').collect::<Vec<_>>()).await;
+        assert_eq!((code(&ended), out(&ended).as_str()), (1, ""), "{command}");
+        let expected = "the agent is too old: it speaks protocol version 21, and this client needs 22; \
+                        upgrade breakerd to 0.2.5 or later\n";
+        assert!(err(&ended).ends_with(expected), "{command}: {}", err(&ended));
     }
+}
+
+#[tokio::test]
+async fn an_explanation_has_the_fields_that_0_2_5_requires() {
+    let (client, _requests) = in_memory(&Options::with_deadline(PATIENCE), WELCOME, healthy);
+    let explanation = serde_json::to_value(client.queries().explanation("a").await.unwrap()).unwrap();
+    assert_eq!(explanation["status"]["incidents"], serde_json::json!([]));
 }
 
 #[tokio::test]
@@ -120,41 +130,12 @@ async fn views_name_a_running_drill_and_no_finished_one() {
             (&["status"][..], "A drill is running on a: 30% of calls fail on 2 hosts for 20s."),
             (&["status", "a"], "Started by root on web-2 5s ago"),
             (&["explain", "a"], "A drill is running on a"),
-            (&["top"], "drill running"),
+            (&["status"], "drill running"),
             (&["status", "--format", "json"], "\"drill\":{"),
         ] {
             let shown = out(&breakerctl(&agent.path, command).await);
             assert_eq!(shown.contains(expected), is_named, "{command:?}: {shown}");
         }
-    }
-}
-
-/// Each failed probe resets the time in the state, but not the outage.
-#[tokio::test]
-async fn outage_is_as_old_as_its_ongoing_incident() {
-    let agent = OnSocket::start(|request: &Request| match (request, page(&["a"], None)) {
-        (Request::Status { .. }, Response::Status(mut page)) => {
-            page.services[0].state = State::Open;
-            Reaction::Answer(Response::Status(page))
-        }
-        (Request::Incidents { .. }, _) => {
-            let incident = Incident {
-                service: "a".into(),
-                ago_ms: 119_000,
-                noticed_by: None,
-                noticed_ms: None,
-                lasted_ms: None,
-                recovered: false,
-                hosts: 1,
-            };
-            let incidents = vec![IncidentReport { incident, first_cause: None, cost: Cost::default() }];
-            Reaction::Answer(Response::Incidents(IncidentsPage { hosts: 1, answered: 1, incidents }))
-        }
-        (other, _) => healthy(other),
-    });
-    for command in [&["status"][..], &["status", "a"], &["explain", "a"], &["top"]] {
-        let shown = out(&breakerctl(&agent.path, command).await);
-        assert!(shown.contains("down for 1m 59s"), "{command:?}: {shown}");
     }
 }
 

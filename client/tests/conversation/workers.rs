@@ -3,21 +3,20 @@
 use std::io::ErrorKind;
 use std::time::Duration;
 
-use breaker_client::wire::Greeting;
-use breaker_client::wire::workers::{SINCE, SizeSource};
+use breaker_client::wire::workers::SizeSource;
 use breaker_client::{AcquireOptions, CallReport, Client, Connector, Options, Permit, deadline, request};
 use futures_util::future::join_all;
 use tokio::io::DuplexStream;
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
-use crate::fake::{Hello, Reaction, RequestLog, WELCOME, friendly, in_memory};
+use crate::fake::{Reaction, RequestLog, WELCOME, friendly, in_memory};
 
 const MS: Duration = Duration::from_millis(1);
 
 /// Returns a client whose service has answered promptly so far.
-async fn pool(workers: u32, hello: Hello, service: &str) -> (Client, RequestLog) {
-    let (client, log) = in_memory(&Options::default(), hello, friendly);
+async fn pool(workers: u32, service: &str) -> (Client, RequestLog) {
+    let (client, log) = in_memory(&Options::default(), WELCOME, friendly);
     let client = client.with_workers(workers);
     for _ in 0..20 {
         client.acquire(service).await.expect("the pool is empty").success();
@@ -31,7 +30,7 @@ async fn burst<'c>(client: &'c Client, service: &str, calls: usize) -> Vec<Permi
 
 #[tokio::test(start_paused = true)]
 async fn a_hang_stops_at_the_share_and_is_reported_until_it_ends() {
-    let ((client, mut log), began) = (pool(8, WELCOME, "pay").await, Instant::now());
+    let ((client, mut log), began) = (pool(8, "pay").await, Instant::now());
     let held = burst(&client, "pay", 8).await;
     sleep(MS).await;
     let rejected = client.acquire("pay").await.unwrap_err();
@@ -48,7 +47,7 @@ async fn a_hang_stops_at_the_share_and_is_reported_until_it_ends() {
 
 #[tokio::test(start_paused = true)]
 async fn a_wait_ends_with_its_caller_or_with_another_call() {
-    let ((client, _log), began) = (pool(8, WELCOME, "pay").await, Instant::now());
+    let ((client, _log), began) = (pool(8, "pay").await, Instant::now());
     let mut held = burst(&client, "pay", 6).await;
     timeout(10 * MS, client.acquire("pay")).await.unwrap_err();
     deadline::within(100 * MS, client.acquire("pay")).await.unwrap_err();
@@ -60,14 +59,14 @@ async fn a_wait_ends_with_its_caller_or_with_another_call() {
 
 #[tokio::test(start_paused = true)]
 async fn a_fan_out_does_not_wait() {
-    let ((client, _log), began) = (pool(8, WELCOME, "pay").await, Instant::now());
+    let ((client, _log), began) = (pool(8, "pay").await, Instant::now());
     assert_eq!((burst(&client, "pay", 50).await.len(), began.elapsed()), (50, Duration::ZERO));
 }
 
 #[tokio::test(start_paused = true)]
 async fn nested_guards_hold_one_worker() {
     for outer in ["pay", "page"] {
-        let (client, _log) = pool(8, WELCOME, "pay").await;
+        let (client, _log) = pool(8, "pay").await;
         let work = || async {
             let permit = client.acquire("pay").await;
             sleep(1_000 * MS).await;
@@ -79,15 +78,20 @@ async fn nested_guards_hold_one_worker() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn shadow_mode_only_counts_and_an_older_agent_turns_the_rule_off() {
-    let older = Hello::Greeting(Greeting::Welcome { version: SINCE - 1 });
-    for (hello, service, would_reject) in [(WELCOME, "shadow", Some(3)), (older, "pay", None)] {
-        let (client, mut log) = pool(8, hello, service).await;
-        let held = burst(&client, service, 8).await;
-        sleep(750 * MS).await;
-        assert_eq!((held.len(), burst(&client, service, 3).await.len()), (8, 3));
-        assert_eq!(log.pool_reports().last().map(|of| of.would_reject), would_reject);
-    }
+async fn shadow_mode_only_counts() {
+    let (client, mut log) = pool(8, "shadow").await;
+    let held = burst(&client, "shadow", 8).await;
+    sleep(750 * MS).await;
+    assert_eq!((held.len(), burst(&client, "shadow", 3).await.len()), (8, 3));
+    assert_eq!(log.pool_reports().last().map(|of| of.would_reject), Some(3));
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_test_double_keeps_no_reserve() {
+    let client = breaker_client::testing::FakeAgent::new().client().with_workers(8);
+    let held = burst(&client, "pay", 8).await;
+    sleep(750 * MS).await;
+    assert_eq!((held.len(), burst(&client, "pay", 3).await.len()), (8, 3));
 }
 
 #[tokio::test(start_paused = true)]
@@ -107,13 +111,13 @@ async fn the_last_max_concurrent_limits_a_pool_of_unknown_size() {
 
 #[tokio::test(start_paused = true)]
 async fn neither_a_crowd_of_scopes_nor_the_calls_of_one_wait() {
-    let (client, _log) = pool(8, WELCOME, "pay").await;
+    let (client, _log) = pool(8, "pay").await;
     let began = Instant::now();
     let timed = async || (client.acquire("pay").await, began.elapsed());
     let requests = join_all((0..20).map(|_| request::scope(timed()))).await;
     assert!(requests.iter().all(|(permit, waited)| permit.is_ok() && waited.is_zero()));
 
-    let (client, _log) = pool(8, WELCOME, "pay").await;
+    let (client, _log) = pool(8, "pay").await;
     let call = async |number| {
         sleep(50 * MS * number).await;
         client.acquire("pay").await

@@ -12,8 +12,7 @@ use breaker_client::wire::{
     OpeningStatus, OpeningStep, Operator, Origin, Outcome, PeerDigest, PeerOpening, Permit, Phase, Pick, Presence,
     ProxyKind, ProxyState, Quantile, Quantiles, Reason, Receipt, RecordedEvent, Recovery, Rejection, Reloaded, Request,
     Response, Retry, Scope, ServiceBaseline, ServiceDetails, ServiceLatency, ServiceStatus, ShareChange, SpanCounts,
-    Standing, State, StatusPage, Stretch, Used, VERSIONS, Verdict, VersionRange, Waiting, WarningStatus, WindowStatus,
-    WithPeers,
+    Standing, State, StatusPage, Stretch, Used, Verdict, VersionRange, Waiting, WarningStatus, WindowStatus, WithPeers,
 };
 
 pub(crate) fn hellos() -> Vec<(&'static str, [u8; 8])> {
@@ -38,7 +37,7 @@ pub(crate) fn hellos() -> Vec<(&'static str, [u8; 8])> {
         ("client_6_to_19", VersionRange { min: 6, max: 19 }.to_hello()),
         ("client_6_to_20", VersionRange { min: 6, max: 20 }.to_hello()),
         ("client_6_to_21", VersionRange { min: 6, max: 21 }.to_hello()),
-        ("client_6_to_22", VERSIONS.to_hello()),
+        ("client_6_to_22", VersionRange { min: 6, max: 22 }.to_hello()),
     ]
 }
 

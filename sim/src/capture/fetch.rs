@@ -3,10 +3,12 @@
 use std::cmp::Reverse;
 
 use breaker_agent::views::LIMIT_MAX;
+use breaker_client::Client;
 use breaker_client::commands::Command;
 use breaker_client::views::{CallsView, HostsView, ServicesView, Traffic, ViewRequest};
-use breaker_client::{AskError, Client};
 use serde_json::Value;
+
+use super::CaptureError;
 
 /// What a cluster knows about itself.
 #[derive(Debug)]
@@ -22,10 +24,6 @@ pub struct Snapshot {
     pub is_pool: bool,
 }
 
-/// The agent's error, or none if its release does not know the request.
-#[derive(Debug)]
-pub struct FetchError(pub(super) Option<AskError>);
-
 /// Fetches the busiest `services_max` services. `progress` gets the number of those done, and of all.
 ///
 /// # Errors
@@ -34,10 +32,11 @@ pub async fn fetch(
     client: &Client,
     services_max: usize,
     progress: impl Fn(usize, usize),
-) -> Result<Snapshot, FetchError> {
-    let hosts: HostsView = known(client.view(&ViewRequest::Hosts).await)?;
-    let policy = known(client.command(&Command::Policies).await)?;
-    let all: ServicesView = known(client.view(&ViewRequest::Services { limit: LIMIT_MAX }).await)?;
+) -> Result<Snapshot, CaptureError> {
+    client.check_version().await?;
+    let hosts: HostsView = client.view(&ViewRequest::Hosts).await?;
+    let policy = client.command(&Command::Policies).await?;
+    let all: ServicesView = client.view(&ViewRequest::Services { limit: LIMIT_MAX }).await?;
     // This view covers less than five minutes, so a service without calls in it may still have some.
     let mut called: Vec<_> = all.services.iter().filter(|it| !it.service.contains('/')).collect();
     called.sort_by_key(|summary| (Reverse(calls(&summary.traffic)), &summary.service));
@@ -46,13 +45,9 @@ pub async fn fetch(
     let (of, mut services) = (names.len(), Vec::new());
     for service in names {
         progress(services.len(), of);
-        services.push(known(client.view(&ViewRequest::Calls { service }).await)?);
+        services.push(client.view(&ViewRequest::Calls { service }).await?);
     }
     Ok(Snapshot { hosts, services, left_out, policy, is_pool: all.pools.len() > 1 })
-}
-
-fn known<T>(answer: Result<Option<T>, AskError>) -> Result<T, FetchError> {
-    answer.map_err(|error| FetchError(Some(error)))?.ok_or(FetchError(None))
 }
 
 fn calls(traffic: &Traffic) -> u64 {

@@ -138,7 +138,7 @@ fn every_request_needs_a_service_that_gets_more_calls_than_there_are_requests() 
     database.hosts[0].is_counted = false;
     let (scenario, text) = captured(&cluster(&[None], vec![service("api", 9, &[(0, "", 20)]), database]));
     assert_eq!(scenario.applications[0].calls.iter().map(|step| step.share).collect::<Vec<_>>(), [1.0, 0.25]);
-    assert!(text.contains("earlier release") && text.contains("cannot tell its callers apart"), "{text}");
+    assert!(text.contains("no recent counts by caller") && text.contains("cannot tell its callers apart"), "{text}");
 }
 
 #[test]

@@ -88,7 +88,10 @@ impl Scenario<'_> {
         let guessed: Vec<_> =
             graph.services.iter().filter(|it| !it.usual.are_callers_counted).map(|it| &it.name).collect();
         let guessed = (!guessed.is_empty()).then(|| {
-            format!("Some hosts have an earlier release, so the callers' parts are a guess for {}.", list(&guessed))
+            format!(
+                "Some hosts have no recent counts by caller, so the callers' parts are a guess for {}.",
+                list(&guessed)
+            )
         });
         [scaled, incomplete, guessed, left_out, sick, pool].into_iter().flatten().collect()
     }
@@ -231,7 +234,7 @@ impl Scenario<'_> {
         if service.usual.are_callers_counted {
             yaml.line(depth, &measured);
         } else {
-            yaml.assumed(depth, &measured, "an older agent cannot tell its callers apart");
+            yaml.assumed(depth, &measured, "an agent cannot tell its callers apart");
         }
         let timeout = (10.0 * mean_latency(service)).ceil().max(TIMEOUT_S);
         let blocking = if self.policy.has_timeout(&service.name) { "blocking: off, " } else { "" };

@@ -34,13 +34,13 @@ impl Host {
             match kind {
                 Some(ViewKind::Services) => {
                     let request = ViewRequest::Services { limit: breaker_agent::views::LIMIT_MAX };
-                    if let Ok(Some(view)) = client.view(&request).await {
+                    if let Ok(view) = client.view(&request).await {
                         world.viewed_services(self.number, asked, &view);
                     }
                 }
                 Some(ViewKind::Incidents) => {
                     let request = ViewRequest::FullHistory(HistoryQuery::new(None, true));
-                    if let Ok(Some(view)) = client.view(&request).await {
+                    if let Ok(view) = client.view(&request).await {
                         world.viewed_incidents(self.number, asked, &view);
                     }
                 }

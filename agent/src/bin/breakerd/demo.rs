@@ -184,7 +184,7 @@ async fn follow(began: Instant, host: String, mut watch: Watch) {
 /// Prints when an instance of stock loses its weight, and when it has that back.
 async fn follow_instances(began: Instant, reader: Client) {
     let (request, mut reduced) = (ViewRequest::Service { service: "stock".to_owned() }, None);
-    while let Ok(Some(ServiceView { summary, .. })) = reader.view(&request).await {
+    while let Ok(ServiceView { summary, .. }) = reader.view(&request).await {
         let worst = summary.reduced_instances.first();
         let before = std::mem::replace(&mut reduced, worst.map(|instance| instance.instance.clone()));
         if before != reduced {
@@ -201,7 +201,7 @@ async fn follow_instances(began: Instant, reader: Client) {
 /// Prints when search is degraded. Its failures are tolerated, so they cause no transition.
 async fn follow_search(began: Instant, reader: Client) {
     let request = ViewRequest::Service { service: "search".to_owned() };
-    while let Ok(Some(ServiceView { summary, .. })) = reader.view(&request).await {
+    while let Ok(ServiceView { summary, .. }) = reader.view(&request).await {
         if summary.verdict == Verdict::Degraded && summary.rates.rejected == 0.0 {
             let news = "search is degraded, but all hosts still allow its calls, because many of them succeed";
             // Standard output may be closed.

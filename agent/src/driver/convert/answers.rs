@@ -72,8 +72,8 @@ pub fn rejection_in(rejected: &Rejected, text: String, cluster_trip: Option<&Clu
     }
 }
 
-/// Converts a configured fallback to a rule that a client of this protocol version understands.
-pub fn fallback(written: Option<&Fallback>, version: u16) -> FallbackRule {
+/// Converts a configured fallback to the rule that clients get.
+pub fn fallback(written: Option<&Fallback>) -> FallbackRule {
     let names = |services: &[ServiceName]| services.iter().map(ToString::to_string).collect();
     match written {
         None => FallbackRule::Off,
@@ -84,10 +84,8 @@ pub fn fallback(written: Option<&Fallback>, version: u16) -> FallbackRule {
         },
         Some(Fallback::DefaultValue { value }) => FallbackRule::DefaultValue { json: value.to_string() },
         Some(Fallback::DegradedFunction) => FallbackRule::DegradedFunction,
-        Some(Fallback::BestService { services }) if version >= 12 => {
-            FallbackRule::BestService { services: names(services) }
-        }
-        Some(Fallback::AlternativeServices { services } | Fallback::BestService { services }) => {
+        Some(Fallback::BestService { services }) => FallbackRule::BestService { services: names(services) },
+        Some(Fallback::AlternativeServices { services }) => {
             FallbackRule::AlternativeServices { services: names(services) }
         }
         Some(Fallback::FeatureOff) => FallbackRule::FeatureOff,

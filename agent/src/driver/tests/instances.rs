@@ -166,15 +166,14 @@ fn outlier_events_report_changes_of_the_dns_answer() {
         fixture.lines(&client, &[&format!("lookup payments pay:80 0 {answer}")], false);
         assert!(fixture.tests_after(&client, 25).is_empty() && fixture.explained().starts_with("payments: healthy"));
         fixture.tests_after(&client, 30);
-        let events = outlier_events(&fixture, S, VERSIONS.max);
+        let events = outlier_events(&fixture, S);
         assert!(events[1].starts_with(&format!("payments/b outlier_over: it {end}, and")), "{events:?}");
     }
 }
 
-fn outlier_events(fixture: &Fixture, service: &str, version: u16) -> Vec<String> {
+fn outlier_events(fixture: &Fixture, service: &str) -> Vec<String> {
     let service = ServiceName::parse(service).unwrap();
-    let filter =
-        EventFilter { service: Some(&service), after: None, within_ms: None, limit: 9, version: Some(version) };
+    let filter = EventFilter { service: Some(&service), after: None, within_ms: None, limit: 9 };
     let events = fixture.driver.recorder.events().page(fixture.now, filter).events.into_iter();
     let text = |event| match event {
         Event::Exceeded { service, reason } => Some(format!("{service} {}: {}", reason.code, reason.text)),
@@ -188,23 +187,23 @@ fn events_record_when_an_instance_is_named_and_cleared() {
     for (is_repaired, end) in [(true, "it answers again"), (false, "it is no longer called")] {
         let (mut fixture, client) = Fixture::with_dead_instance("");
         fixture.tests_after(&client, 60);
-        assert_eq!(outlier_events(&fixture, S, VERSIONS.max).len(), 1);
+        assert_eq!(outlier_events(&fixture, S).len(), 1);
         fixture.chosen(&client, "b", "success", is_repaired.into());
         fixture.tests_after(&client, 240);
-        let events = outlier_events(&fixture, S, VERSIONS.max);
+        let events = outlier_events(&fixture, S);
         let [named, cleared] = &events[..] else { panic!("{events:?}") };
         assert!(named.starts_with("payments/b outlier: 100% of its recent calls failed, against 0%"), "{named}");
         assert!(cleared.starts_with(&format!("payments/b outlier_over: {end}, and was one for ")), "{cleared}");
-        assert_eq!(outlier_events(&fixture, "payments/b", VERSIONS.max), events);
-        assert!(outlier_events(&fixture, "payments/a", VERSIONS.max).is_empty());
+        assert_eq!(outlier_events(&fixture, "payments/b"), events);
+        assert!(outlier_events(&fixture, "payments/a").is_empty());
     }
 }
 
 #[test]
-fn earlier_releases_get_no_events_of_outliers() {
+fn events_of_outliers_are_no_highlights() {
     let (mut fixture, client) = Fixture::with_dead_instance("");
     fixture.tests_after(&client, 1);
-    assert_eq!([21, 22].map(|version| outlier_events(&fixture, S, version).len()), [0, 1]);
+    assert_eq!(outlier_events(&fixture, S).len(), 1);
     assert!(fixture.driver.recorder.events().highlights("payments/b", 9).is_empty());
 }
 

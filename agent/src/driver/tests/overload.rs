@@ -1,7 +1,5 @@
 //! What operators see while calls are limited without a trip.
 
-use breaker_client::explain::explain;
-
 use super::*;
 use crate::core::outage::IncidentsOf;
 use crate::history::host_report::Condition;
@@ -36,8 +34,8 @@ fn a_service_is_degraded_while_overdue_calls_limit_it() {
         fixture.pass(STEP);
     }
     let (status, metrics) = (fixture.service(&mut client, S), measures(&fixture));
-    let text = explain(&status, None, None, &[]).join(" ");
-    assert!(text.starts_with("payments: degraded. Calls to payments are limited"), "{text}");
+    let text = fixture.driver.explanation(fixture.now, None, S).unwrap().sentences("").join(" ");
+    assert!(text.starts_with("payments: degraded for 3s (hanging calls). Calls to payments are limited"), "{text}");
     assert_eq!((status.state, metrics.limit), (State::Closed, Some("calls_overdue")));
     assert!(metrics.overdue.abs_diff(permits.len() as u64) <= 1);
     assert_eq!(fixture.reported().trouble.unwrap().condition, Condition::Hanging(metrics.overdue));
@@ -55,7 +53,7 @@ fn an_overload_is_neither_a_trip_nor_a_recovery() {
     let (mut fixture, mut client) = with_baseline();
     (0..200).for_each(|call| answer(&mut fixture, &mut client, STEP * call / 2));
     let status = fixture.service(&mut client, S);
-    let text = explain(&status, None, None, &[]).join(" ");
+    let text = fixture.driver.explanation(fixture.now, None, S).unwrap().sentences("").join(" ");
     assert!(text.contains("overload") && !text.contains("trip") && !text.contains("recover"), "{text}");
     assert_eq!((status.state, measures(&fixture).limit), (State::Ramping, Some("overloaded")));
     let trouble = fixture.reported().trouble.unwrap();

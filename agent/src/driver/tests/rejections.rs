@@ -161,8 +161,6 @@ fn each_limit_has_events_a_period_and_a_part_in_the_host_s_report() {
         fixture.pass(10 * SECOND);
         let mut reader = fixture.connect(Some(USER));
         assert_eq!(limit_events(&mut fixture, &mut reader), [code, "limit_over"]);
-        fixture.driver.connections.get_mut(&reader.id).unwrap().version = 17;
-        assert!(limit_events(&mut fixture, &mut reader).is_empty(), "an earlier client would misread them");
     }
 }
 

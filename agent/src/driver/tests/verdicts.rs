@@ -47,8 +47,8 @@ impl Source for &Host {
         Ok(answered.await.unwrap())
     }
 
-    async fn verdicts(&self, service: Option<&str>) -> Result<Option<Vec<HostVerdict>>, AskError> {
-        Ok(self.views.verdicts(service).await.ok())
+    async fn verdicts(&self, service: Option<&str>) -> Result<Vec<HostVerdict>, AskError> {
+        self.views.verdicts(service).await.map_err(AskError::Failed)
     }
 }
 

@@ -78,9 +78,9 @@ pub(super) fn resolve_line(naming: &Naming, request: &mut LineRequest) {
 pub(super) fn resolved_view(naming: &Naming, mut request: ViewRequest) -> ViewRequest {
     match &mut request {
         ViewRequest::Service { service } => naming.resolve(service),
-        ViewRequest::History { service, .. }
-        | ViewRequest::FullHistory(HistoryQuery { service, .. })
-        | ViewRequest::Verdicts { service } => service.iter_mut().for_each(|name| naming.resolve(name)),
+        ViewRequest::FullHistory(HistoryQuery { service, .. }) | ViewRequest::Verdicts { service } => {
+            service.iter_mut().for_each(|name| naming.resolve(name))
+        }
         ViewRequest::Services { .. } | ViewRequest::Hosts | ViewRequest::Calls { .. } => {}
     }
     request
@@ -92,7 +92,6 @@ pub(super) fn resolved_command(naming: &Naming, mut command: Command) -> Command
         | Command::Policy { service }
         | Command::Explain { service }
         | Command::Instances { service }
-        | Command::Baseline { service }
         | Command::Rejections { service } => {
             naming.resolve(service);
         }

@@ -35,7 +35,6 @@ async fn serve_command<S: Stream>(stream: S, request: &[u8], uid: Option<u32>, n
         Ok(Command::Workers { service }) => line(views, commands.workers(service).await).await,
         Ok(Command::RateLimits { service }) => line(views, commands.rate_limits(service).await).await,
         Ok(Command::Instances { service }) => line(views, commands.instances(service).await).await,
-        Ok(Command::Baseline { service }) => line(views, commands.baseline(service).await).await,
         Ok(Command::Rejections { service }) => line(views, commands.rejections(service).await).await,
         Ok(Command::Explain { service }) => {
             let mut answer = commands.explain(service).await;
@@ -60,9 +59,6 @@ async fn serve_view<S: Stream>(stream: S, request: &[u8], naming: &Naming, views
         Ok(ViewRequest::Hosts) => line(views, views.hosts().await).await,
         Ok(ViewRequest::Calls { service }) => line(views, views.calls(&service).await).await,
         Ok(ViewRequest::FullHistory(query)) => line(views, views.full_history(&query).await).await,
-        Ok(ViewRequest::History { service, since_ms, cluster }) => {
-            line(views, views.history(service.as_deref(), since_ms, cluster).await).await
-        }
         Err(error) => line(views, unknown(&error)).await,
     };
     write(stream, answer).await;

@@ -12,13 +12,12 @@ use super::table::{Cell, Column, Table};
 use super::text::{brief, brief_us, count, percent};
 
 pub(crate) async fn status(client: &Client, service: Option<&str>, output: &Output) -> Result<Exit, CliError> {
-    let too_old = || CliError::new(Exit::Other, "the running agent is too old for --cluster; upgrade and restart it");
     if let Some(service) = service {
         let request = ViewRequest::Service { service: service.to_owned() };
-        let view: ServiceView = client.view(&request).await?.ok_or_else(too_old)?;
+        let view: ServiceView = client.view(&request).await?;
         output.answer(|screen| one(&view, screen), &view)?;
     } else {
-        let view: ServicesView = client.view(&ViewRequest::Services { limit: LIMIT }).await?.ok_or_else(too_old)?;
+        let view: ServicesView = client.view(&ViewRequest::Services { limit: LIMIT }).await?;
         output.answer(|screen| all(&view, screen, usize::MAX), &view)?;
     }
     Ok(Exit::Ok)

@@ -1,6 +1,4 @@
 //! Formats a status's details: unknown names, ancestors, failures by kind and the first failure. Pure.
-//!
-//! An agent that is too old to send details leaves them empty, and only the plain status is shown.
 
 use std::collections::BTreeMap;
 

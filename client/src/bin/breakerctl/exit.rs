@@ -106,6 +106,7 @@ impl From<AskError> for CliError {
             AskError::NoAgent(_) => (Exit::NoAgent, "; start one with `breakerd`, or set the path with --socket"),
             AskError::Late(_) => (Exit::NoAgent, "; try a longer --deadline"),
             AskError::QueueFull | AskError::AgentFull => (Exit::NoAgent, "; try again later"),
+            AskError::Protocol(_) if error.is_too_old() => (Exit::Other, ""),
             AskError::Protocol(_) => (Exit::Other, "; check that breakerctl and breakerd have the same version"),
             AskError::TooLarge(_) => (Exit::Usage, ""),
             AskError::Failed(failure) => match failure.code {

@@ -5,7 +5,7 @@
 
 use std::time::SystemTime;
 
-use breaker_client::queries::Source;
+use breaker_client::commands::Command;
 use breaker_client::rejections::{Describer, time};
 use breaker_client::views::{
     Coverage, HistoryQuery, IncidentSummary, RecordGap, RejectionPeriod, Rejections, ServiceView, ViewRequest,
@@ -45,10 +45,8 @@ struct HostPeriods {
 }
 
 pub(crate) async fn at(client: &Client, service: &str, window: Window, output: &Output) -> Result<Exit, CliError> {
-    let too_old = || CliError::new(Exit::Other, "this agent's release keeps no record of rejections; upgrade it");
-    let own = client.queries().0.rejections(service).await?.ok_or_else(too_old)?;
-    let view: ServiceView =
-        client.view(&ViewRequest::Service { service: service.to_owned() }).await?.ok_or_else(too_old)?;
+    let own = client.command(&Command::Rejections { service: service.to_owned() }).await?;
+    let view: ServiceView = client.view(&ViewRequest::Service { service: service.to_owned() }).await?;
     let incidents = incidents(client, service, window).await?;
     let past = PastRejections::new(window, own, view, incidents);
     output.answer(|screen| past.sentences().iter().map(|text| screen.sentence(text)).collect(), &past)?;

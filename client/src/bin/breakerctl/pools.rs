@@ -4,7 +4,7 @@ use breaker_client::Client;
 use breaker_client::text::plural;
 use breaker_client::views::{PoolService, PoolSummary, ServicesView, Verdict, ViewRequest};
 
-use super::exit::{CliError, Exit};
+use super::exit::CliError;
 use super::screen::{Ink, Screen};
 use super::text::brief;
 
@@ -25,8 +25,7 @@ pub(crate) fn lines(pools: &[PoolSummary], subject: &str, screen: Screen) -> Str
 
 /// Says which pools a command for the fleet cannot reach now, if any.
 pub(crate) async fn out_of_reach(client: &Client) -> Result<Option<String>, CliError> {
-    let too_old = || CliError::new(Exit::Other, "the running agent is too old for --fleet; upgrade and restart it");
-    let view: ServicesView = client.view(&ViewRequest::Services { limit: 1 }).await?.ok_or_else(too_old)?;
+    let view: ServicesView = client.view(&ViewRequest::Services { limit: 1 }).await?;
     Ok(PoolSummary::out_of_reach(&view.pools))
 }
 

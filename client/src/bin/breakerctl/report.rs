@@ -14,7 +14,6 @@ use std::ops::Range;
 use std::time::{Duration, SystemTime};
 
 use breaker_client::Client;
-use breaker_client::queries::empty_if_too_old;
 use breaker_client::text::visible;
 use breaker_client::views::{Avoided, HistoryQuery, HistoryView, INCIDENTS_LISTED, Impact, Period, Step};
 use breaker_client::wire::{DrillReport, IncidentReport};
@@ -105,7 +104,7 @@ pub(crate) async fn worth(
     let since_ms = u64::try_from(wanted.since.unwrap_or(WEEK).as_millis()).unwrap_or(u64::MAX);
     let query = HistoryQuery { since_ms, itemize: service.is_none(), ..HistoryQuery::new(service, !wanted.here) };
     let view = client.history_view(&query).await?;
-    let drills = empty_if_too_old(client.drills().await)?;
+    let drills = client.drills().await?;
     let is_wanted =
         |drill: &&DrillReport| drill.ago_ms <= since_ms && service.is_none_or(|service| drill.service == service);
     let held: Vec<bool> = drills.iter().filter(is_wanted).filter_map(DrillReport::has_passed).collect();

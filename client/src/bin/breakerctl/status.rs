@@ -178,9 +178,7 @@ pub(crate) fn why(seen: &StatusView, service: &ServiceStatus) -> String {
         summary.enforcement().filter(|_| !summary.is_restricting()),
         summary.drill.map(|_| "drill running".to_owned()),
         seen.rejecting_above(service)
-            .filter(|above| {
-                above.state == State::ForcedOpen || summary.health.is_none() || seen.status.verdicts.is_none()
-            })
+            .filter(|above| above.state == State::ForcedOpen || summary.health.is_none())
             .map(details::above),
         seen.warning(&service.service),
         summary.is_on_peer_reports().then(|| "reported by peers".to_owned()),

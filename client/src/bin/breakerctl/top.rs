@@ -5,31 +5,22 @@ use std::io::{Read, Write, stdout};
 use std::os::fd::AsFd;
 use std::time::Duration;
 
-use breaker_client::Client;
 use breaker_client::views::{ServicesView, ViewRequest};
-use breaker_client::wire::WithPeers;
+use breaker_client::{AskError, Client};
 use rustix::termios::{LocalModes, OptionalActions, Termios, tcgetattr, tcgetwinsize, tcsetattr};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::mpsc;
 use tokio::time::{MissedTickBehavior, interval};
 
-use super::details::StatusView;
+use super::cluster;
 use super::exit::{CliError, Exit};
 use super::screen::Screen;
-use super::{access, cluster, status};
-
-/// What is shown.
-enum Reading {
-    Cluster(ServicesView),
-    /// The status of an agent whose release has no cluster views.
-    Host(Box<StatusView>),
-}
 
 /// Draws until `q` or a signal; only once if the output is not a terminal.
 pub(crate) async fn top(client: &Client, screen: Screen) -> Result<Exit, CliError> {
     let failed = |error: std::io::Error| CliError::new(Exit::Other, format!("cannot draw on the terminal: {error}"));
     if screen.width.is_none() {
-        stdout().write_all(read(client, cluster::LIMIT).await?.render(screen, usize::MAX).as_bytes()).ok();
+        stdout().write_all(cluster::all(&read(client, cluster::LIMIT).await?, screen, usize::MAX).as_bytes()).ok();
         return Ok(Exit::Ok);
     }
     let mut seen = read(client, ROWS_MAX).await?;
@@ -56,7 +47,7 @@ pub(crate) async fn top(client: &Client, screen: Screen) -> Result<Exit, CliErro
         let rows = usize::from(size.ws_row).max(4);
         // Each line over the one before, so that nothing flickers.
         let text: String =
-            seen.render(screen, rows).lines().take(rows).map(|line| format!("{line}\x1b[K\r\n")).collect();
+            cluster::all(&seen, screen, rows).lines().take(rows).map(|line| format!("{line}\x1b[K\r\n")).collect();
         let drawn = stdout().write_all(format!("\x1b[H{}\x1b[J", text.trim_end_matches("\r\n")).as_bytes());
         if drawn.and_then(|()| stdout().flush()).is_err() {
             return Ok(Exit::Ok);
@@ -64,21 +55,8 @@ pub(crate) async fn top(client: &Client, screen: Screen) -> Result<Exit, CliErro
     }
 }
 
-async fn read(client: &Client, limit: u32) -> Result<Reading, CliError> {
-    if let Some(view) = client.view(&ViewRequest::Services { limit }).await? {
-        return Ok(Reading::Cluster(view));
-    }
-    let status = client.queries().full_status(None, limit, WithPeers::Yes).await?;
-    Ok(Reading::Host(Box::new(StatusView { status, passwd: access::passwd() })))
-}
-
-impl Reading {
-    fn render(&self, screen: Screen, rows: usize) -> String {
-        match self {
-            Self::Cluster(view) => cluster::all(view, screen, rows),
-            Self::Host(seen) => status::render(seen, WithPeers::No, screen),
-        }
-    }
+async fn read(client: &Client, limit: u32) -> Result<ServicesView, AskError> {
+    client.view(&ViewRequest::Services { limit }).await
 }
 
 /// Takes over the terminal and restores it on drop.

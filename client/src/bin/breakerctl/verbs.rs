@@ -10,7 +10,6 @@ use std::time::{Duration, SystemTime};
 
 use breaker_client::commands::{self, Override, OverrideScope};
 use breaker_client::documents::{AnswerDocument, AppliedDocument, EventDocument, EventsDocument, OverrideDocument};
-use breaker_client::queries::empty_if_too_old;
 use breaker_client::socket_path::Environment;
 use breaker_client::text::{percent, visible};
 use breaker_client::views::ViewRequest;
@@ -50,6 +49,17 @@ pub(crate) fn client(cli: &Cli) -> Client {
 /// Carries out any verb but `run`.
 pub(crate) async fn carry_out(cli: &Cli, verb: &Verb, output: &Output) -> Result<Exit, CliError> {
     let client = client(cli);
+    // These verbs use only views and commands, which an old agent might answer with other meanings.
+    if matches!(
+        verb,
+        Verb::Status { cluster: true, .. }
+            | Verb::Top
+            | Verb::Explain { .. }
+            | Verb::History { .. }
+            | Verb::Incidents { .. }
+    ) {
+        client.check_version().await?;
+    }
     match verb {
         Verb::Status { service, cluster: true, .. } => cluster::status(&client, service.as_deref(), output).await,
         Verb::Status { service: None, peers, .. } => show_all(&client, args::with_peers(*peers), output).await,
@@ -125,7 +135,7 @@ fn peers_needed(requested: WithPeers, output: &Output) -> WithPeers {
 async fn explain(client: &Client, service: &str, output: &Output) -> Result<Exit, CliError> {
     let explanation = client.queries().explanation(service).await;
     let mut explanation = or_suggestions(client, service, explanation).await?;
-    explanation.cluster = client.view(&ViewRequest::Service { service: service.to_owned() }).await?;
+    explanation.cluster = Some(client.view(&ViewRequest::Service { service: service.to_owned() }).await?);
     let sentences = explanation.sentences(&access::passwd());
     let document = explanation.document(&sentences, SystemTime::now()).ok_or_else(|| never_asked(service))?;
     output.answer(|screen| sentences.iter().map(|text| screen.sentence(text)).collect(), &document)?;
@@ -139,7 +149,7 @@ async fn explain(client: &Client, service: &str, output: &Output) -> Result<Exit
 async fn or_suggestions<T>(client: &Client, service: &str, answer: Result<T, AskError>) -> Result<T, CliError> {
     match answer {
         Err(error @ AskError::Failed(Failure { code: FailureCode::UnknownService, .. })) => {
-            Err(unserved(error, &empty_if_too_old(client.details(Some(service)).await)?))
+            Err(unserved(error, &client.details(Some(service)).await?))
         }
         answer => Ok(answer?),
     }
@@ -147,7 +157,7 @@ async fn or_suggestions<T>(client: &Client, service: &str, answer: Result<T, Ask
 
 /// Asks the agent which service a name means in this client's namespace.
 async fn full_name(client: &Client, service: &str) -> Result<String, AskError> {
-    let details = empty_if_too_old(client.details(Some(service)).await)?;
+    let details = client.details(Some(service)).await?;
     Ok(details.services.into_iter().next().map_or_else(|| service.to_owned(), |details| details.service))
 }
 
@@ -236,7 +246,7 @@ fn combine<T>(
         (Ok(details), Err(error)) => Err(unserved(error, &details)),
         (details, answer) => {
             let answer = answer?;
-            let details = empty_if_too_old(details).unwrap_or_else(|error| {
+            let details = details.unwrap_or_else(|error| {
                 output.note(&format!("warning: cannot check the name {service}: {error}"));
                 DetailsPage::default()
             });
@@ -288,16 +298,10 @@ async fn apply(client: &Client, verb: &Verb, operation: Operation) -> Result<App
     let recursive = verb.is_recursive();
     let request = Override { service, action, scope, for_ms, reason, recursive };
     match client.command(&commands::Command::Override(request)).await {
-        Ok(Some(applied)) => Ok(applied),
-        Ok(None) if recursive => {
-            let text = "the agent is too old for --recursive: upgrade it, or override each endpoint".to_owned();
-            Err(AskError::Failed(Failure { code: FailureCode::InvalidArgument, text }))
-        }
-        Err(error) if recursive => Err(error),
-        // The agent is older, or has no room for a second connection.
-        Ok(None) | Err(AskError::AgentFull) if verb.is_for_fleet() => client.apply_to_fleet(operation).await,
-        Ok(None) | Err(AskError::AgentFull) => client.apply(operation, verb.reach()).await,
-        Err(error) => Err(error),
+        // The agent has no room for a second connection. The binary protocol has no recursive override.
+        Err(AskError::AgentFull) if !recursive && verb.is_for_fleet() => client.apply_to_fleet(operation).await,
+        Err(AskError::AgentFull) if !recursive => client.apply(operation, verb.reach()).await,
+        answer => answer,
     }
 }
 
@@ -322,7 +326,11 @@ async fn operate(client: &Client, verb: &Verb, output: &Output) -> Result<Exit, 
     let mut operation = verb.operation().expect("invariant: the verbs that are left are operations");
     let delayed = if verb.is_for_fleet() { pools::out_of_reach(client).await? } else { None };
     // The details come first, because the override makes a misspelled name known.
-    let answers = (client.details(Some(&operation.service)).await, apply(client, verb, operation.clone()).await);
+    let details = match client.details(Some(&operation.service)).await {
+        Err(error) if error.is_too_old() => return Err(error.into()),
+        details => details,
+    };
+    let answers = (details, apply(client, verb, operation.clone()).await);
     let (details, applied) = combine(&operation.service, answers, output)?;
     if let Some(details) = details.services.first() {
         operation.service.clone_from(&details.service);

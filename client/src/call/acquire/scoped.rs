@@ -52,7 +52,7 @@ impl<'s> Acquire<'s> {
         if let Some(permit) = self.of_holder() {
             return Ok(Ok(permit));
         }
-        let decision = if !continues || !client.liveness().knows_requests() {
+        let decision = if !continues || !client.liveness().is_connected() {
             client.decide_at_once(entry, options.measured_by)
         } else if client.wait().is_zero() && !entry.needs_worker() {
             entry.pass_or_ask(options.measured_by)
@@ -69,5 +69,5 @@ impl<'s> Acquire<'s> {
 
 /// Returns whether the running acquire continues a request, so that only the agent may reject it.
 pub(super) fn continues(client: &Client, entry: &ServiceEntry) -> bool {
-    request::progress(entry).is_some() && client.liveness().knows_requests()
+    request::progress(entry).is_some() && client.liveness().is_connected()
 }

@@ -21,9 +21,6 @@ use crate::wire::{
 
 pub use super::incidents::{HistoryDocument, IncidentsDocument};
 
-// The name of earlier releases.
-pub use self::baseline_of as usual_of;
-
 /// The status of an agent and its services.
 #[derive(Debug, Serialize)]
 #[cfg_attr(feature = "_schema", derive(schemars::JsonSchema))]
@@ -127,7 +124,6 @@ pub enum AnswerDocument<'a> {
     /// The call is allowed.
     Granted(GrantedDocument<'a>),
     /// The call is rejected.
-    // Releases up to 0.1.1 have this name and that of its document in their API.
     Refused(RefusedDocument<'a>),
 }
 

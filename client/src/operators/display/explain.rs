@@ -13,22 +13,7 @@ use super::summary::{Summary, drill_notice, kind};
 use crate::namespace::plain_of;
 use crate::operators::text::{brief, brief_us, percent, plural};
 use crate::operators::views::{LatencyBaseline, ServiceSummary, ServiceView, Verdict};
-use crate::wire::{
-    Event, OpeningStep, Reason, RecordedEvent, Recovery, Rejection, ServiceDetails, ServiceStatus, ShareChange, State,
-};
-
-/// Like [`Summary::explain`], without drills, incidents and user names. Earlier releases have this function.
-#[must_use]
-pub fn explain(
-    service: &ServiceStatus,
-    details: Option<&ServiceDetails>,
-    rejection: Option<&Rejection>,
-    events: &[RecordedEvent],
-) -> Vec<String> {
-    let summary = Summary { status: service, details, health: None, drill: None, passwd: "" };
-    let health = summary.legacy_verdict(None).filter(|health| health.verdict != Verdict::Overridden);
-    Summary { health, ..summary }.explain(rejection, events, None)
-}
+use crate::wire::{Event, OpeningStep, Reason, RecordedEvent, Recovery, Rejection, ServiceStatus, ShareChange, State};
 
 impl Summary<'_> {
     /// Returns the sentences. The first five give the verdict, what happens to calls, why, until when, and what to do.
@@ -279,7 +264,7 @@ fn why(summary: &Summary<'_>, events: &[RecordedEvent]) -> Option<String> {
     let window = &service.window;
     let recent = match summary.all_calls().unwrap_or((window.failed, window.total)) {
         (_, 0) => "No call has completed recently".to_owned(),
-        // An agent of 0.2.3 has only the window, which omits failures that are confined to an instance.
+        // The window omits failures that are confined to an instance.
         (failed, calls) if summary.all_calls().is_none() && !summary.reduced_instances().is_empty() => {
             format!("The breaker's window has {} in {}", plural(failed, "failure"), plural(calls, "call"))
         }

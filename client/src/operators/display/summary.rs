@@ -180,7 +180,7 @@ impl<'a> Summary<'a> {
         (is_probing && last_ms < self.status.since_ms.min(RECENT_MS)).then_some(last_ms)
     }
 
-    pub(crate) fn last_failure(&self) -> Option<&'a KindCount> {
+    fn last_failure(&self) -> Option<&'a KindCount> {
         self.details?.failures.iter().filter(|kind| kind.counts).min_by_key(|kind| kind.last_ms)
     }
 
@@ -230,4 +230,4 @@ pub fn kind(kind: &str) -> String {
 }
 
 /// How old a failure may be and still describe the present: the longest span of the cluster's judgement.
-pub(crate) const RECENT_MS: u64 = 65_536;
+const RECENT_MS: u64 = 65_536;

@@ -4,7 +4,7 @@ use std::time::SystemTime;
 
 use serde::{Deserialize, Serialize};
 
-use super::{Queries, Selection, Source, empty_if_too_old};
+use super::{Queries, Selection, Source};
 use crate::error::AskError;
 use crate::operators::display::documents::{ExplainedDocument, StatusDocument, details_of, rate_limits_of, verdict_of};
 use crate::operators::display::explain::{RateLimiting, usual_latency};
@@ -14,8 +14,8 @@ use crate::operators::views::{
     CalledInstances, HostVerdict, LatencyBaseline, RateLimitUse, Rejections, SecondAttempts, ServiceView, WorkerUse,
 };
 use crate::wire::{
-    DetailsPage, DrillReport, DrillState, Incident, Mesh, PeerDigest, Reason, RecordedEvent, Rejection,
-    ServiceBaseline, ServiceLatency, ServiceStatus, StatusPage, Verdict, WithPeers,
+    DetailsPage, DrillReport, DrillState, Mesh, PeerDigest, Reason, RecordedEvent, Rejection, ServiceBaseline,
+    ServiceLatency, ServiceStatus, StatusPage, Verdict, WithPeers,
 };
 
 /// The status of some services. Each list of services is in order of name.
@@ -35,14 +35,14 @@ pub struct FullStatus {
     pub workers: Vec<WorkerUse>,
     /// The running drills.
     pub drills: Vec<DrillReport>,
-    /// This host's verdicts; `None` if the agent is too old to give them.
-    pub verdicts: Option<Vec<HostVerdict>>,
-    /// The ongoing incidents of such an agent.
-    pub incidents: Vec<Incident>,
+    /// This host's verdicts.
+    pub verdicts: Vec<HostVerdict>,
+    /// Always empty. `breakerctl` of 0.2.5 requires the field in an explanation.
+    #[serde(default)]
+    pub incidents: [(); 0],
     /// For a single service, the rejection that a call would get now.
     pub refusal: Option<Rejection>,
     /// For a single service, the instances that this host calls.
-    #[serde(default)]
     pub instances: CalledInstances,
     /// Their rate limits, and those of their ancestors.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -81,11 +81,8 @@ impl<S: Source> Queries<S> {
             Verdict::Refused(rejection) => Some(rejection),
             Verdict::Allowed(_) => None,
         };
-        let mut status = FullStatus { refusal, ..self.complete(page, Selection::One(service)).await? };
-        if status.verdicts.is_some() {
-            status.instances = self.0.instances(service).await?;
-        }
-        Ok(status)
+        let status = self.complete(page, Selection::One(service)).await?;
+        Ok(FullStatus { refusal, instances: self.0.instances(service).await?, ..status })
     }
 
     /// Explains the state of one service.
@@ -94,8 +91,8 @@ impl<S: Source> Queries<S> {
             return Ok(explanation);
         }
         let status = self.full_status_of(service, WithPeers::Yes).await?;
-        let events = empty_if_too_old(self.events(Some(service), None).await)?.events;
-        let hosts = empty_if_too_old(self.hosts(service).await)?;
+        let events = self.events(Some(service), None).await?.events;
+        let hosts = self.hosts(service).await?;
         let baseline = self.0.latency_baseline(service).await?;
         let rejections = self.0.rejections(service).await?;
         Ok(Explanation {
@@ -120,20 +117,19 @@ impl<S: Source> Queries<S> {
     }
 
     async fn complete(&self, page: StatusPage, which: Selection<'_>) -> Result<FullStatus, AskError> {
-        let mut drills = empty_if_too_old(self.drills().await)?;
+        let mut drills = self.drills().await?;
         drills.retain(|drill| matches!(drill.state, DrillState::Failing | DrillState::Recovering));
-        let verdicts = self.0.verdicts(which.service().as_deref()).await?;
         Ok(FullStatus {
             drills,
-            workers: if verdicts.is_some() { self.0.workers(which.service()).await? } else { Vec::new() },
-            rate_limits: if verdicts.is_some() { self.0.rate_limits(which.service()).await? } else { Vec::new() },
-            incidents: if verdicts.is_none() { self.ongoing_incidents(&page, which).await? } else { Vec::new() },
-            verdicts,
+            verdicts: self.0.verdicts(which.service().as_deref()).await?,
+            workers: self.0.workers(which.service()).await?,
+            rate_limits: self.0.rate_limits(which.service()).await?,
+            incidents: [],
             page,
-            details: empty_if_too_old(self.details(which).await)?,
-            mesh: empty_if_too_old(self.mesh(which.service().as_deref()).await)?,
-            latency: empty_if_too_old(self.latency(which).await)?,
-            baselines: empty_if_too_old(self.baselines(which).await)?,
+            details: self.details(which).await?,
+            mesh: self.mesh(which.service().as_deref()).await?,
+            latency: self.latency(which).await?,
+            baselines: self.baselines(which).await?,
             refusal: None,
             instances: CalledInstances::default(),
         })
@@ -145,13 +141,7 @@ impl FullStatus {
     #[must_use]
     pub fn summary<'a>(&'a self, status: &'a ServiceStatus, passwd: &'a str) -> Summary<'a> {
         let (details, drill) = (details_of(&self.details, &status.service), drill_of(&self.drills, &status.service));
-        let summary = Summary { status, details, health: None, drill, passwd };
-        let incident = self.incidents.iter().find(|incident| incident.service == status.service);
-        let health = match &self.verdicts {
-            Some(verdicts) => verdict_of(verdicts, &status.service).cloned(),
-            None => summary.legacy_verdict(incident.map(|incident| incident.ago_ms)),
-        };
-        Summary { health, ..summary }
+        Summary { status, details, health: verdict_of(&self.verdicts, &status.service).cloned(), drill, passwd }
     }
 
     /// The rate limits of a service's ancestors, and then its own.
@@ -171,7 +161,7 @@ impl FullStatus {
             .with_rate_limits(&self.rate_limits)
             .with_instances(&self.instances)
             .with_drills(&self.drills)
-            .with_verdicts(self.verdicts.as_deref().unwrap_or_default())
+            .with_verdicts(&self.verdicts)
     }
 }
 

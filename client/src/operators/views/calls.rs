@@ -30,7 +30,7 @@ pub struct HostCalls {
     pub traffic: Traffic,
     /// The programs that made them, each with a weight. Those without a name share the empty one.
     pub callers: Vec<(String, u64)>,
-    /// Whether the weights are numbers of recent calls. An earlier release gives each caller the same.
+    /// Whether the weights are numbers of recent calls. Otherwise each caller has the same.
     pub is_counted: bool,
     /// The worker pools of those programs.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]

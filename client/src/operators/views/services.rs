@@ -178,7 +178,7 @@ pub struct CallCounts {
 }
 
 /// One service on all hosts.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "_schema", derive(schemars::JsonSchema))]
 #[cfg_attr(feature = "_schema", schemars(rename = "ClusterService"))]
 pub struct ServiceView {

@@ -10,8 +10,7 @@ use std::time::Duration;
 
 use breaker_client::layer::BreakerLayer;
 use breaker_client::middleware::BreakerMiddleware;
-use breaker_client::wire::waiting::HOLDS_SINCE;
-use breaker_client::wire::{Greeting, Permit, Request, Response, Retry};
+use breaker_client::wire::{Permit, Request, Response, Retry};
 use breaker_client::{CallReport, Client, Options, Outcome};
 use bytes::Bytes;
 use http_body::{Body, Frame};
@@ -21,7 +20,7 @@ use tokio::time::sleep;
 use tower_layer::Layer;
 use tower_service::Service;
 
-use crate::fake::{Hello, Reaction, RequestLog, friendly, in_memory};
+use crate::fake::{Reaction, RequestLog, WELCOME, friendly, in_memory};
 
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Adapter {
@@ -41,9 +40,6 @@ pub(super) type Script = &'static [(u64, Event)];
 
 pub(super) const HEALTHY: Script = &[(100, Event::Data), (100, Event::Data), (0, Event::End)];
 
-/// The fake agent cannot read the frames of held slots.
-const WITHOUT_HOLDS: Hello = Hello::Greeting(Greeting::Welcome { version: HOLDS_SINCE - 1 });
-
 pub(super) struct Provider {
     pub(super) client: Client,
     pub(super) is_recovering: Arc<AtomicBool>,
@@ -60,7 +56,7 @@ impl Provider {
     pub(super) fn new(adapter: Adapter, name: &'static str) -> Self {
         let (is_recovering, reports) = (Arc::new(AtomicBool::new(false)), Arc::new(Mutex::new(Vec::new())));
         let (is_probe, heard) = (Arc::clone(&is_recovering), Arc::clone(&reports));
-        let (client, log) = in_memory(&Options::default(), WITHOUT_HOLDS, move |request| {
+        let (client, log) = in_memory(&Options::default(), WELCOME, move |request| {
             let mut heard = heard.lock().expect("no test has panicked");
             match request {
                 Request::Report { call, .. } => heard.push(("permit", call.clone())),

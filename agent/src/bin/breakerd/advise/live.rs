@@ -9,7 +9,6 @@ use breaker_agent::core::name::ServiceName;
 use breaker_agent::replay::advice::{Candidate, SyntheticCalls};
 use breaker_agent::storage::edit::{EditError, edit};
 use breaker_client::commands::Command;
-use breaker_client::queries::empty_if_too_old;
 use breaker_client::socket_path::Environment;
 use breaker_client::text::{plural, visible};
 use breaker_client::views::{HistoryQuery, HistoryView};
@@ -129,7 +128,7 @@ fn warn_not_running(why: &str, fallback: Option<&ConfigFile<'_>>) {
 /// Returns a configuration whose defaults are the policy that the agent applies to the service.
 async fn running_policy(client: &Client, service: &ServiceName) -> Result<Config, String> {
     let answer = client.command(&Command::Policy { service: service.to_string() }).await;
-    let listing = answer.map_err(|error| error.to_string())?.ok_or("the agent is from an earlier release")?;
+    let listing = answer.map_err(|error| error.to_string())?;
     Ok(Config::of_shown_policy(&listing).ok_or("the policy has settings that this release does not know")?)
 }
 
@@ -143,12 +142,12 @@ fn ask(service: &ServiceName, socket: Option<&Path>) -> Result<Records, BoxError
     let answers = runtime.block_on(async {
         let options = Options { use_page: false, ..Options::with_deadline(DEADLINE) };
         let client = Client::connect_with(connector, &options);
-        let details = empty_if_too_old(client.details(Some(service.as_str())).await)?;
+        let details = client.details(Some(service.as_str())).await?;
         let full = details.services.first().and_then(|details| ServiceName::parse(&details.service).ok());
         let full = full.unwrap_or_else(|| service.clone());
         let running = running_policy(&client, &full).await;
         let history = client.history_view(&HistoryQuery::new(Some(full.as_str()), false)).await?;
-        let drills = empty_if_too_old(client.drills().await)?;
+        let drills = client.drills().await?;
         Ok::<_, AskError>(Records { service: full, history, drills, running })
     });
     Ok(answers?)

@@ -46,6 +46,7 @@ pub(crate) fn links(mailbox: mpsc::Sender<Mail>) -> Links {
     Links {
         mailbox,
         counters: Arc::default(),
+        old_clients: Arc::default(),
         shutdown: CancellationToken::new(),
         page: None,
         views,

@@ -44,6 +44,39 @@ async fn a_range_that_reaches_beyond_ours_is_welcome_in_our_highest_version() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn the_hello_of_0_2_5_is_welcome() {
+    let (mut stream, _served) = serve_with_room(ROOM);
+    stream.write_all(&VersionRange { min: 6, max: 22 }.to_hello()).await.unwrap();
+    let mut hello = [0; HELLO_LEN];
+    soon(stream.read_exact(&mut hello)).await.unwrap();
+    assert_eq!(Greeting::from_hello(hello).unwrap(), Greeting::Welcome { version: 22 });
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_old_client_is_refused_and_logged_every_ten_minutes() {
+    let (log, writer) = std::io::pipe().unwrap();
+    let logging = tracing::subscriber::set_default(
+        tracing_subscriber::fmt().with_ansi(false).with_writer(Arc::new(writer)).finish(),
+    );
+    let (mailbox, mails) = mpsc::channel(1);
+    let links = links(mailbox);
+    for (pause_s, max) in [(0, 21), (0, 21), (0, 6), (599, 21), (1, 21)] {
+        sleep(Duration::from_secs(pause_s)).await;
+        let (mut stream, served) = serve_with_links(ROOM, links.clone());
+        stream.write_all(&[&VersionRange { min: 6, max }.to_hello()[..], &bytes(1, acquire())].concat()).await.unwrap();
+        assert_eq!(rest(&mut stream).await, Greeting::NoCommonVersion { agent_max: VERSIONS.max }.to_hello());
+        soon(served.session).await.unwrap();
+    }
+    assert!(mails.is_empty(), "the driver hears of no such client");
+    assert_eq!(links.counters.connections_no_common_version.value(), 5);
+    drop(logging);
+    let log = std::io::read_to_string(log).unwrap();
+    let clients: Vec<_> =
+        log.lines().filter_map(|line| line.split("upgrade its library to 0.2.5 or later ").nth(1)).collect();
+    assert_eq!(clients, ["uid=1000 version=21", "uid=1000 version=6", "uid=1000 version=21"], "{log}");
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_client_of_only_newer_versions_is_told_ours_and_closed() {
     let (mut stream, served) = serve_with_room(ROOM);
     let newer = VERSIONS.max + 1;

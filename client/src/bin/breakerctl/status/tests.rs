@@ -4,6 +4,7 @@
 //! columns covers the names, reasons and figures nobody thought of.
 
 use breaker_client::queries::FullStatus;
+use breaker_client::views::HostVerdict;
 use breaker_client::wire::{
     ClusterStatus, DetailsPage, DigestFlags, Evidence, FirstFailure, HostProxy, JudgementStatus, KindCount, Known,
     Mesh, OpeningStatus, Operator, PeerDigest, PeerOpening, Phase, ProxyKind, ProxyState, Reason, Recovery, Rejection,
@@ -142,12 +143,25 @@ pub(crate) fn page(services: Vec<ServiceStatus>) -> StatusView {
         latency: Vec::new(),
         baselines: Vec::new(),
         drills: Vec::new(),
-        verdicts: None,
-        incidents: Vec::new(),
+        verdicts: Vec::new(),
+        incidents: [],
         refusal: None,
         instances: breaker_client::views::CalledInstances::default(),
     };
     StatusView { status, passwd: "alice:x:1000:1000::/:/bin/sh\n".to_owned() }
+}
+
+/// Adds the agent's verdict on a service.
+fn judged(
+    mut seen: StatusView,
+    service: &str,
+    verdict: Verdict,
+    lasted_ms: Option<u64>,
+    progress: Option<&str>,
+) -> StatusView {
+    let (service, progress) = (service.to_owned(), progress.map(str::to_owned));
+    seen.status.verdicts.push(HostVerdict { service, verdict, lasted_ms, progress, ..HostVerdict::default() });
+    seen
 }
 
 /// A terminal's default width.
@@ -158,7 +172,8 @@ const ANSI: Screen = Screen { palette: Palette::Ansi, ..PLAIN };
 #[test]
 fn a_status_is_a_line_about_the_agent_and_a_table() {
     let quiet = ServiceStatus { peers: vec![], ..failing() };
-    let text = render(&page(vec![well("inventory"), quiet]), WithPeers::Yes, PLAIN);
+    let seen = judged(page(vec![well("inventory"), quiet]), "payments", Verdict::Down, Some(17_500), None);
+    let text = render(&seen, WithPeers::Yes, PLAIN);
     let expected = "\
 agent web-1 (eu-1a) 0.1.0, up 3h 12m, gossip running, 2 services, 1 connection
 SERVICE    STATE   FAILED  SLOW  CALLS  RETRY  WHY
@@ -191,7 +206,8 @@ fn an_agent_without_services_says_so() {
 fn one_service_is_shown_in_full() {
     let operator = Operator { uid: 1_000, reason: Some("deploying".into()), ends_in_ms: Some(600_000) };
     let service = ServiceStatus { state: State::ForcedOpen, operator: Some(operator), ..failing() };
-    let text = status_detail::render(&page(vec![]), &service, WithPeers::Yes, PLAIN);
+    let seen = judged(page(vec![]), "payments", Verdict::Overridden, Some(17_500), Some("expires in 10m"));
+    let text = status_detail::render(&seen, &service, WithPeers::Yes, PLAIN);
     let expected = "\
 agent web-1 (eu-1a) 0.1.0, up 3h 12m, gossip running, 2 services, 1 connection
 payments: overridden by alice (uid 1000) 17.5s ago; expires in 10m
@@ -213,15 +229,19 @@ fn cluster_trip_state_precedes_the_reason() {
         ServiceStatus { state: State::Closed, recovery: None, ..in_cluster_trip(Phase::Closed, Evidence::Cluster) };
     let open = in_cluster_trip(Phase::Open, Evidence::Hearsay);
     let probing = ServiceStatus { state: State::HalfOpen, ..in_cluster_trip(Phase::HalfOpen, Evidence::Cluster) };
-    let quiet = [well, open, probing].map(|service| ServiceStatus { peers: vec![], ..service });
-    let text = render(&page(quiet.into()), WithPeers::Yes, PLAIN);
+    let named = |(status, name): (_, &str)| ServiceStatus { service: name.into(), peers: vec![], ..status };
+    let seen = page([(well, "accounts"), (open, "payments"), (probing, "shipping")].map(named).into());
+    let seen = judged(seen, "accounts", Verdict::Degraded, None, Some("not tripped"));
+    let seen = judged(seen, "payments", Verdict::Down, Some(800), Some("next probe in 1.2s"));
+    let seen = judged(seen, "shipping", Verdict::Down, Some(800), Some("2 of 3 probes succeeded"));
+    let text = render(&seen, WithPeers::Yes, PLAIN);
     let expected = "\
 SERVICE   STATE      FAILED  SLOW  CALLS  RETRY  WHY
-payments  closed        60%  0.5%     20      -  degraded; not tripped
+accounts  closed        60%  0.5%     20      -  degraded; not tripped
 payments  open          60%  0.5%     20   1.2s  down for 800ms; next probe in
                                                  1.2s; reported by peers; the
                                                  cluster finds it failing
-payments  half-open     60%  0.5%     20      -  down for 800ms; 2 of 3 probes
+shipping  half-open     60%  0.5%     20      -  down for 800ms; 2 of 3 probes
                                                  succeeded; the cluster finds it
                                                  failing
 ";
@@ -235,7 +255,8 @@ fn one_service_shows_the_evidence_and_who_gave_it_over_the_judged_span() {
     let reporting = PeerDigest { opening: Some(participation), zone: Some("eu-1b".into()), ..peer("web-3", all) };
     let peers = vec![peer("web-2", DigestFlags::default()), reporting];
     let service = ServiceStatus { peers, ..in_cluster_trip(Phase::Open, Evidence::Cluster) };
-    let text = status_detail::render(&page(vec![]), &service, WithPeers::Yes, PLAIN);
+    let seen = judged(page(vec![]), "payments", Verdict::Down, Some(800), Some("next probe in 1.2s"));
+    let text = status_detail::render(&seen, &service, WithPeers::Yes, PLAIN);
     let head = "
 payments: down for 800ms on 2 hosts; next probe in 1.2s
   breaker  open for 800ms
@@ -291,7 +312,8 @@ pub(crate) fn known(service: &str) -> ServiceDetails {
 fn table_marks_shadow_mode_and_rejecting_parents_after_notices() {
     let quiet = |service| ServiceStatus { peers: vec![], ..service };
     let rejecting = ServiceStatus { service: "shop".into(), reason: None, ..quiet(failing()) };
-    let mut seen = page(vec![well("a"), well("b"), rejecting, well("shop/refunds")]);
+    let seen = page(vec![well("a"), well("b"), rejecting, well("shop/refunds")]);
+    let mut seen = judged(seen, "shop", Verdict::Down, Some(17_500), None);
     let notices = vec![Reason { code: "wrong_key".into(), text: "2 peers have another key".into() }];
     let services = vec![
         ServiceDetails { enforced_ppm: 0, ..known("a") },
@@ -355,7 +377,7 @@ fn one_service_shows_failure_kinds_and_the_rejecting_parent() {
         assert!(text.lines().any(|shown| shown == line), "no {line:?} in\n{text}");
     }
     let document = serde_json::to_value(page(vec![service.clone()]).status.document()).unwrap();
-    assert_eq!(document["services"][0]["failures"], serde_json::Value::Null, "an older agent says nothing of it");
+    assert_eq!(document["services"][0]["failures"], serde_json::Value::Null, "it has no details");
     seen.status.page.services.push(service);
     let document = serde_json::to_value(seen.status.document()).unwrap();
     let shown = &document["services"][0];
@@ -372,31 +394,25 @@ fn detail(seen: &StatusView) -> String {
 fn dead_service_shows_its_cause_and_no_judgement() {
     let recovery = Some(Recovery::Probing { good: 0, needed: 3 });
     let probing = in_cluster_trip(Phase::HalfOpen, Evidence::Cluster);
-    let mut seen = page(vec![ServiceStatus { state: State::HalfOpen, since_ms: 19_000, recovery, ..probing }]);
-    let kind = |kind: &str, last_ms, counts| KindCount { kind: kind.into(), calls: 9, last_ms, counts };
-    let failures = vec![kind("connect", 900_000, true), kind("http_503", 300, true), kind("http_404", 5, false)];
-    seen.status.details.services.push(ServiceDetails { failures, ..known("payments") });
+    let seen = page(vec![ServiceStatus { state: State::HalfOpen, since_ms: 19_000, recovery, ..probing }]);
+    let mut seen = judged(seen, "payments", Verdict::Down, Some(19_000), Some("probes are failing"));
+    seen.status.verdicts[0].cause = Some("HTTP 503".into());
     let verdict = "down for 19s on 2 hosts (HTTP 503); probes are failing";
     assert!(render(&seen, WithPeers::No, Screen::PIPE).contains(verdict));
     assert!(detail(&seen).contains(verdict) && !detail(&seen).contains("trip threshold"), "{}", detail(&seen));
-
-    seen.status.details.services[0].failures.truncate(1);
-    assert!(detail(&seen).contains("on 2 hosts; 0 of 3 probes succeeded"), "an old failure is not the cause");
 }
 
 #[test]
 fn degraded_service_is_degraded_in_table_and_headline() {
     let reason = Some(Reason { code: "degraded".into(), text: "many calls fail".into() });
     let seen = page(vec![ServiceStatus { reason, ..well("search") }]);
+    let seen = judged(seen, "search", Verdict::Degraded, None, Some("tolerating failures"));
     assert!(render(&seen, WithPeers::No, Screen::PIPE).contains("degraded; tolerating failures; calls are allowed"));
     assert!(detail(&seen).contains("\nsearch: degraded; tolerating failures\n"));
 
-    let failing = |ppm| WindowStatus { total: 100, failure_rate_ppm: Some(ppm), ..WindowStatus::default() };
-    let mut seen = page(vec![ServiceStatus { window: failing(100_000), ..well("search") }]);
-    let first_failure = Some(FirstFailure { node: "web-2".into(), kind: None, ago_ms: 9_000 });
-    seen.status.details.services.push(ServiceDetails { first_failure, ..known("search") });
+    let mut seen = judged(page(vec![well("search")]), "search", Verdict::Degraded, Some(9_000), Some("not tripped"));
     assert!(detail(&seen).contains("\nsearch: degraded for 9s; not tripped\n"));
-    seen.status.page.services[0].window = failing(99_999);
+    seen.status.verdicts.clear();
     assert!(detail(&seen).contains("\nsearch: closed for 3h 12m\n"));
 }
 

@@ -1,7 +1,26 @@
 //! What people read, word for word.
 
 use super::*;
-use crate::wire::{EventId, Evidence, FirstFailure, Known, Operator, WindowStatus};
+use crate::operators::views::HostVerdict;
+use crate::wire::{EventId, Evidence, FirstFailure, Known, Operator, ServiceDetails, WindowStatus};
+
+/// Explains a service, with the verdict that an agent would give it.
+fn explain(
+    status: &ServiceStatus,
+    details: Option<&ServiceDetails>,
+    rejection: Option<&Rejection>,
+    events: &[RecordedEvent],
+) -> Vec<String> {
+    let summary = Summary { status, details, health: None, drill: None, passwd: "" };
+    let verdict = match status.state {
+        State::Open | State::HalfOpen => Some(Verdict::Down),
+        State::Ramping => Some(Verdict::Recovering),
+        _ => summary.is_limited().then_some(Verdict::Degraded),
+    };
+    let health =
+        verdict.map(|verdict| HostVerdict { verdict, lasted_ms: Some(status.since_ms), ..HostVerdict::default() });
+    Summary { health, ..summary }.explain(rejection, events, None)
+}
 
 fn service(state: State, recovery: Option<Recovery>) -> ServiceStatus {
     ServiceStatus {
