@@ -256,16 +256,6 @@ impl Avoided {
     }
 }
 
-impl ServiceTotals {
-    /// Earlier releases list the impact of a service and of each endpoint separately.
-    #[must_use]
-    pub fn of_earlier_release(service: &str, figures: Figures, impacts: &[ServiceImpact]) -> Self {
-        let parts = impacts.iter().filter(|part| is_within(&part.service, service));
-        let impact = parts.fold(Impact::default(), |sum, part| sum.and(part.impact));
-        Self { service: service.to_owned(), totals: Step { figures, impact, estimated: 0 } }
-    }
-}
-
 impl IncidentSummary {
     /// The calls that shadow mode allowed although a worker pool had no room.
     #[must_use]
