@@ -8,7 +8,8 @@
 # Durations need a unit (250ms, 30s, 5m, 1h30m), and percentages a percent sign
 # (12.5%). The value off disables a condition. Unknown keys are errors. An
 # omitted key keeps its default, except for recovery_mode and degraded_mode.
-# Numbers and switches may be quoted, and the file may be UTF-8 or UTF-16.
+# Numbers and switches may be quoted. The file is UTF-8, or UTF-16 with a byte
+# order mark.
 
 # The agent's identity. Changes require a restart.
 node:

@@ -10,13 +10,14 @@ use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use breaker_client::encoding::decode;
+
 use crate::core::checks::CHECKS_MAX;
 use crate::core::name::ServiceName;
 use crate::core::policy::{Policy, PolicyResolver, ResolvedPolicy};
 
 use self::policy::layer::IN_A_POLICY;
 use self::policy::services::{Listed, NamedLayer, Services};
-use self::yaml::encoding::decoded;
 use self::yaml::error::Findings;
 use self::yaml::section::{Found, one_of};
 use self::yaml::setting::{ScalarSetting, Shown, Wrong, one_word_of};
@@ -142,7 +143,7 @@ impl Config {
     /// Reads the bytes of a file.
     ///
     /// # Errors
-    /// As [`Config::load`], and if they are neither UTF-8 nor UTF-16.
+    /// As [`Config::load`], and if they cannot be decoded.
     pub fn load_bytes(bytes: &[u8], file: &str) -> Result<Self, ConfigErrors> {
         Self::load(&text_of(bytes, file)?, file)
     }
@@ -335,7 +336,7 @@ impl Default for Config {
 
 fn text_of<'a>(bytes: &'a [u8], file: &str) -> Result<Cow<'a, str>, ConfigErrors> {
     fits(bytes.len(), file)?;
-    decoded(bytes).map_err(|error| ConfigErrors::only(file, error))
+    decode(bytes).map_err(|error| ConfigErrors::only(file, error.into()))
 }
 
 fn fits(bytes: usize, file: &str) -> Result<(), ConfigErrors> {

@@ -70,6 +70,7 @@ mod connection;
 mod counters;
 pub mod deadline;
 mod earlier_names;
+#[cfg(feature = "_internal")]
 #[doc(hidden)]
 pub mod encoding;
 mod error;
@@ -127,6 +128,9 @@ pub use operators::commands;
 pub use operators::display::documents::Applied;
 #[doc(hidden)]
 pub use operators::display::{accounts, documents, duration, explain, rejections, summary};
+#[cfg(feature = "_internal")]
+#[doc(hidden)]
+pub use operators::terminal;
 #[doc(hidden)]
 pub use operators::{queries, text, views};
 pub use options::{AcquireOptions, DEADLINE_MAX, MeasuredBy, Options};

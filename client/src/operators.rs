@@ -8,5 +8,8 @@ pub(crate) mod display;
 mod fetch;
 mod legacy;
 pub mod queries;
+#[cfg(feature = "_internal")]
+#[doc(hidden)]
+pub mod terminal;
 pub mod text;
 pub mod views;

@@ -13,7 +13,7 @@ static CONFIG: LazyLock<Config> = LazyLock::new(Config::default);
 
 fn trace(input: &[u8]) {
     let mut replay = Replay::new(&CONFIG, &ServiceName::parse("payments").unwrap(), 1).unwrap();
-    let Ok(mut lines) = Lines::new(input) else { return };
+    let mut lines = Lines::new(input);
     while let Ok(Some(line)) = lines.next_line() {
         // A valid line may ask for ten million calls, which would look like a hang.
         let is_long =

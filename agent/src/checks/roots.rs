@@ -4,13 +4,12 @@ use std::fs::{self, File};
 use std::io::{self, Read};
 use std::path::Path;
 
+use encoding_rs::UTF_8;
 use rustix::io::Errno;
 use rustls::RootCertStore;
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
 use rustls_native_certs::ErrorKind;
-
-use crate::config::yaml::encoding::decoded;
 
 /// At least one trusted certificate.
 pub(super) struct Roots {
@@ -46,24 +45,33 @@ impl Roots {
         parsed.map_err(|why| format!("cannot use the CA file {}: {why}", path.display()))
     }
 
-    /// Parses PEM in any encoding and with any indentation, or one certificate in DER.
+    /// Parses PEM, or one certificate in DER.
     fn parse(bytes: &[u8]) -> Result<Self, String> {
         let listed = if bytes.starts_with(DER_START) {
             vec![CertificateDer::from(bytes.to_vec())]
         } else {
-            // Comments between the certificates may be in any code page.
-            let text = decoded(bytes).unwrap_or_else(|_not_unicode| String::from_utf8_lossy(bytes));
-            let is_padding = |c: char| c.is_whitespace() || c == '\u{feff}';
-            let lines: Vec<&str> = text.split(['\r', '\n']).map(|line| line.trim_matches(is_padding)).collect();
-            // Concatenating files without a final line break puts two markers on one line.
-            let pem = lines.join("\n").replace("----------", "-----\n-----");
-            let certificates: Result<_, _> = CertificateDer::pem_slice_iter(pem.as_bytes()).collect();
-            certificates.or(Err("a PEM section is corrupt or truncated"))?
+            pem_certificates(bytes)?
         };
         let mut store = RootCertStore::empty();
         store.add_parsable_certificates(listed.iter().cloned());
         if store.is_empty() { Err("it contains no valid certificate".to_owned()) } else { Ok(Self { store, listed }) }
     }
+}
+
+fn pem_certificates(bytes: &[u8]) -> Result<Vec<CertificateDer<'static>>, &'static str> {
+    // Invalid bytes are replaced, because comments between the certificates may be in any code page.
+    let (text, ..) = UTF_8.decode(bytes);
+    let certificates: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(text.as_bytes()).collect();
+    let certificates = certificates.or(Err("a PEM section is corrupt or truncated"))?;
+    // The parser takes a marker that does not begin its line for a comment, and would omit that certificate.
+    let is_start = |line: &&str| line.ends_with("-----BEGIN CERTIFICATE-----") && !line.starts_with('#');
+    if text.split(['\r', '\n']).map(str::trim).filter(is_start).count() > certificates.len() {
+        return Err("each -----BEGIN CERTIFICATE----- must begin a line, without indentation or a byte order mark");
+    }
+    if certificates.is_empty() && text.contains('\0') {
+        return Err("found a NUL byte, as in binary data or UTF-16 without a byte order mark; expected PEM or DER");
+    }
+    Ok(certificates)
 }
 
 fn read(path: &Path) -> io::Result<Vec<u8>> {
@@ -98,16 +106,26 @@ mod tests {
             (certificate.der().to_vec(), 1),
             (utf16, 1),
             (format!("\u{feff}{}", pem.replace('\n', "\r\n")).into_bytes(), 1),
-            (format!("  {}", pem.replace('\n', " \n  ")).into_bytes(), 1),
             ([b"# Z\xfcrich\n", pem.as_bytes()].concat(), 1),
-            (format!("{pem}\u{feff}{pem}").into_bytes(), 2),
-            (pem.trim().repeat(2).into_bytes(), 2),
+            (format!("# {}\n{pem}", pem.replace('\n', "\n# ")).into_bytes(), 1),
+            (pem.repeat(2).into_bytes(), 2),
         ] {
             assert_eq!(Roots::parse(&bytes).unwrap().listed, vec![certificate.der().clone(); count]);
         }
         for text in ["", "not a certificate", &pem[..pem.len() / 2], &pem.replace("MII", "AAA")] {
             assert!(Roots::parse(text.as_bytes()).is_err(), "{text}");
         }
+    }
+
+    #[test]
+    fn no_certificate_is_omitted_silently() {
+        let pem = rcgen::generate_simple_self_signed(["a".to_owned()]).unwrap().cert.pem();
+        let indented = format!("{pem}  {}", pem.replace('\n', "\n  "));
+        for text in [indented, format!("{pem}\u{feff}{pem}"), pem.trim().repeat(2)] {
+            assert!(Roots::parse(text.as_bytes()).err().unwrap().contains("must begin a line"), "{text}");
+        }
+        let unmarked: Vec<u8> = pem.encode_utf16().flat_map(u16::to_le_bytes).collect();
+        assert!(Roots::parse(&unmarked).err().unwrap().contains("UTF-16 without a byte order mark"));
     }
 
     #[test]

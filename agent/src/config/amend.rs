@@ -5,7 +5,7 @@
 
 use std::borrow::Cow;
 
-use breaker_client::encoding::Encoding;
+use breaker_client::encoding::decode;
 
 use super::Config;
 use crate::core::name::ServiceName;
@@ -53,9 +53,11 @@ pub fn amended_file(bytes: &[u8], config: &Config, service: &ServiceName, policy
     if !config.admits(service) {
         notes.push(format!("{service} is now listed, so `unknown_services: refuse` no longer rejects it"));
     }
-    let encoding = Encoding::of(bytes);
-    let text = encoding.decode(bytes).map_err(|_invalid| AmendError::Invalid("it is not text".to_owned()))?;
-    let bytes = encoding.encode(&amended(&text, &settings)?);
+    let text = decode(bytes).map_err(|error| AmendError::Invalid(error.to_string()))?;
+    if text.as_bytes() != bytes {
+        notes.push("the edited file is UTF-8 without a byte order mark".to_owned());
+    }
+    let bytes = amended(&text, &settings)?.into_bytes();
     let new = Config::load_bytes(&bytes, &config.file).map_err(|errors| AmendError::Invalid(errors.to_string()))?;
     match side_effect(config, &new, service) {
         Some(change) => Err(AmendError::SideEffect(change)),

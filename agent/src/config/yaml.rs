@@ -3,7 +3,6 @@
 //! The file is parsed once into a `tree` and walked by key (`section`, `setting`). The simulator reads its scenarios
 //! with this module too.
 
-pub mod encoding;
 pub mod error;
 pub(super) mod foreign;
 pub(super) mod lookalike;

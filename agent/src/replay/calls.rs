@@ -1,7 +1,8 @@
-//! Reads a CSV file of recorded calls, one to a line. It may be gzipped, and saved by any program.
+//! Reads a CSV file of recorded calls, one to a line. It may be gzipped.
 //!
-//! Spreadsheets separate by semicolons where a comma is the decimal sign, write column names with capitals, and save UTF-16.
-//! All of that is read. A call counts when it has ended, as in the agent, so the calls are put in the order of their ends.
+//! Spreadsheets separate by semicolons where a comma is the decimal sign, write column names with capitals, and save UTF-16
+//! with a byte order mark. All of that is read. A call counts when it has ended, as in the agent, so the calls are put in
+//! the order of their ends.
 
 use std::collections::BTreeMap;
 use std::io::{self, BufRead, Read};
@@ -10,7 +11,7 @@ use std::time::Duration;
 use csv::{ErrorKind, Position, ReaderBuilder, StringRecord, Trim};
 
 use super::limits::AT_MS_MAX;
-use super::lines::{LINE_BYTES_MAX, unzipped, utf8};
+use super::lines::{LINE_BYTES_MAX, not_text, unzipped, utf8};
 use crate::config::yaml::tree::quoted;
 
 /// Calls in the order in which they ended.
@@ -49,6 +50,9 @@ pub enum CallsError {
     /// A line in another encoding.
     #[error("line {0}: expected UTF-8; save the file as UTF-8")]
     NotUtf8(u64),
+    /// A name has lost a character, so it could be taken for another.
+    #[error("line {0}: a name has a damaged character (U+FFFD)")]
+    DamagedName(u64),
     /// A quoted value continues into the following rows.
     #[error("line {0}: a quote is not closed")]
     UnclosedQuote(u64),
@@ -78,7 +82,7 @@ pub enum CallsError {
 impl Calls {
     /// Reads a file.
     pub fn read(source: impl Read) -> Result<Self, CallsError> {
-        let mut text = utf8(unzipped(source)?)?;
+        let mut text = utf8(unzipped(source)?);
         let mut first = Vec::new();
         text.by_ref().take(HEADER_MAX).read_until(b'\n', &mut first)?;
         let separator = Columns::separator(&first)?;
@@ -170,6 +174,9 @@ impl NameTable {
         if let Some(id) = self.ids.get(name) {
             return Ok(*id);
         }
+        if name.contains(char::REPLACEMENT_CHARACTER) {
+            return Err(CallsError::DamagedName(line));
+        }
         let too_many = || CallsError::TooMany { line, most: NAMES_MAX, what: "service names" };
         let id = u16::try_from(self.names.len()).ok().filter(|id| usize::from(*id) < NAMES_MAX).ok_or_else(too_many)?;
         self.ids.insert(name.into(), id);
@@ -188,8 +195,10 @@ struct Columns {
 impl Columns {
     fn separator(first: &[u8]) -> Result<u8, CallsError> {
         let first = String::from_utf8_lossy(first);
-        let first = first.trim_start_matches('\u{feff}').lines().next().unwrap_or_default();
-        let first = first.split('\r').next().unwrap_or_default();
+        let first = first.split(['\r', '\n']).next().unwrap_or_default();
+        if first.contains('\0') {
+            return Err(not_text().into());
+        }
         let fits = |separator: &u8| Self::of(&first.split(char::from(*separator)).collect()).is_some();
         SEPARATORS.iter().copied().find(fits).ok_or_else(|| CallsError::NoColumns(first.chars().take(80).collect()))
     }

@@ -1,14 +1,12 @@
-//! The lines of a trace or a log, whichever program saved it: with a byte-order mark, in UTF-16, gzipped, with the line
-//! ends of any system.
-//!
-//! A file can be larger than memory, so it is read line by line. Only UTF-16 is read as a whole: it comes from Windows
-//! editors, which nobody uses for long recordings.
+//! The lines of a trace or a log, with the line ends of any system. A file can be larger than memory, so it is
+//! decompressed, decoded and split as a stream.
 
-use std::io::{self, BufRead, BufReader, Cursor, Read};
+use std::io::{self, BufRead, BufReader, Read};
 
+use breaker_client::encoding::decode;
+use encoding_rs::UTF_8;
+use encoding_rs_io::DecodeReaderBytesBuilder;
 use flate2::bufread::MultiGzDecoder;
-
-use crate::config::yaml::encoding::{decoded, is_utf16};
 
 /// A file that is read line by line.
 pub struct Lines<'t> {
@@ -20,21 +18,21 @@ pub struct Lines<'t> {
 }
 
 impl<'t> Lines<'t> {
-    /// Opens a file and detects its encoding.
-    ///
-    /// # Errors
-    /// If it cannot be read.
-    pub fn new(source: impl BufRead + 't) -> io::Result<Self> {
-        Ok(Self { source: utf8(source)?, number: 0, is_after_return: false, is_at_end: false })
+    pub fn new(source: impl Read + 't) -> Self {
+        Self { source: Box::new(utf8(source)), number: 0, is_after_return: false, is_at_end: false }
     }
 
     /// The next line that is not empty. A line longer than [`LINE_BYTES_MAX`] is cut just after that.
     ///
     /// # Errors
-    /// If it cannot be read, or is not UTF-8.
+    /// If it cannot be read, or decoded.
     pub fn next_line(&mut self) -> io::Result<Option<String>> {
         let Some(bytes) = self.next_bytes()? else { return Ok(None) };
-        decoded(&bytes).map(|line| Some(line.into_owned())).map_err(|error| invalid(error.text))
+        let line = decode(&bytes).map_err(|error| invalid(error.problem))?;
+        if line.contains(char::REPLACEMENT_CHARACTER) {
+            return Err(invalid("found a damaged character (U+FFFD)".to_owned()));
+        }
+        Ok(Some(line.into_owned()))
     }
 
     /// Like [`Self::next_line`], but replaces bytes that are not UTF-8, because callers choose what a log contains.
@@ -42,7 +40,7 @@ impl<'t> Lines<'t> {
     /// # Errors
     /// If it cannot be read.
     pub fn next_lossy(&mut self) -> io::Result<Option<String>> {
-        Ok(self.next_bytes()?.map(|bytes| String::from_utf8_lossy(&bytes).into_owned()))
+        Ok(self.next_bytes()?.map(|bytes| UTF_8.decode_with_bom_removal(&bytes).0.into_owned()))
     }
 
     /// Which line that was, counted from 1.
@@ -56,10 +54,7 @@ impl<'t> Lines<'t> {
     }
 
     fn next_bytes(&mut self) -> io::Result<Option<Vec<u8>>> {
-        while let Some(mut line) = self.read_line()? {
-            if line.starts_with(UTF8_MARK) {
-                line.drain(..UTF8_MARK.len());
-            }
+        while let Some(line) = self.read_line()? {
             if !line.trim_ascii().is_empty() {
                 return Ok(Some(line));
             }
@@ -81,10 +76,8 @@ impl<'t> Lines<'t> {
             }
             let end = buffer.iter().position(|byte| matches!(byte, b'\n' | b'\r'));
             let piece = &buffer[..end.unwrap_or(buffer.len())];
-            // A log that was truncated while its writer kept its position begins with zeros.
-            let zeros = if line.is_empty() { piece.iter().take_while(|byte| **byte == 0).count() } else { 0 };
             let room = LINE_BYTES_MAX + 1 - line.len();
-            line.extend_from_slice(&piece[zeros..piece.len().min(zeros + room)]);
+            line.extend_from_slice(&piece[..piece.len().min(room)]);
             self.is_after_return = end.is_some_and(|end| buffer[end] == b'\r');
             let used = piece.len() + usize::from(end.is_some());
             self.source.consume(used);
@@ -100,14 +93,10 @@ impl<'t> Lines<'t> {
 /// Decompresses the source if it is gzipped.
 ///
 /// # Errors
-/// If it cannot be read, or is packed in another way.
+/// If it cannot be read.
 pub fn unzipped<'t>(source: impl Read + 't) -> io::Result<Box<dyn BufRead + 't>> {
     let mut source = BufReader::new(source);
-    let start = source.fill_buf()?;
-    if let Some((_, kind, command)) = PACKED.iter().find(|(magic, ..)| start.starts_with(magic)) {
-        return Err(invalid(format!("this is {kind}; pipe the output of `{command}` in, and give - as the file")));
-    }
-    Ok(if start.starts_with(GZIP) {
+    Ok(if source.fill_buf()?.starts_with(GZIP) {
         Box::new(BufReader::new(Gunzip(MultiGzDecoder::new(source))))
     } else {
         Box::new(source)
@@ -125,17 +114,16 @@ impl<R: BufRead> Read for Gunzip<R> {
     }
 }
 
-/// Converts the source to UTF-8 if it is UTF-16.
-pub(super) fn utf8<'t>(mut source: impl BufRead + 't) -> io::Result<Box<dyn BufRead + 't>> {
-    if !is_utf16(source.fill_buf()?) {
-        return Ok(Box::new(source));
-    }
-    let mut bytes = Vec::new();
-    if source.take(UTF16_BYTES_MAX + 1).read_to_end(&mut bytes)? as u64 > UTF16_BYTES_MAX {
-        return Err(invalid(format!("a file in UTF-16 has at most {} MiB; save it as UTF-8", UTF16_BYTES_MAX >> 20)));
-    }
-    let text = decoded(&bytes).map_err(|error| invalid(error.text))?;
-    Ok(Box::new(Cursor::new(text.into_owned().into_bytes())))
+/// Converts the source to UTF-8 if its byte order mark says UTF-16, and replaces incomplete characters of that. Other
+/// bytes pass unchanged.
+pub(super) fn utf8(source: impl Read) -> impl BufRead {
+    BufReader::new(DecodeReaderBytesBuilder::new().utf8_passthru(true).strip_bom(true).build(source))
+}
+
+/// The error for a file that has NUL where its first record should be.
+pub(super) fn not_text() -> io::Error {
+    let cause = "found a NUL byte, as in binary data or UTF-16 without a byte order mark";
+    invalid(format!("{cause}; unpack the file unless it is gzipped, or save it as UTF-8"))
 }
 
 fn invalid(text: String) -> io::Error {
@@ -148,29 +136,15 @@ pub const LINE_BYTES_MAX: usize = 1024 * 1024;
 /// Bytes without a line end after which the file is refused, because a device may never end.
 const UNBROKEN_BYTES_MAX: usize = 64 * 1024 * 1024;
 
-/// Most bytes of a file in UTF-16: a million lines.
-const UTF16_BYTES_MAX: u64 = 256 * 1024 * 1024;
-
-const UTF8_MARK: &[u8] = b"\xef\xbb\xbf";
-
 /// How a gzipped file begins.
 const GZIP: &[u8] = &[0x1f, 0x8b];
-
-/// How other packed files begin, what they are, and the command that prints them.
-const PACKED: [(&[u8], &str, &str); 5] = [
-    (b"\x28\xb5\x2f\xfd", "a zstd file", "zstdcat"),
-    (b"\xfd7zXZ\0", "an xz file", "xzcat"),
-    (b"BZh", "a bzip2 file", "bzcat"),
-    (b"PK\x03\x04", "a zip archive", "unzip -p"),
-    (b"LPKSHHRH", "a binary journal", "journalctl --file"),
-];
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
     fn read(bytes: &[u8]) -> Vec<(u64, String)> {
-        let mut lines = Lines::new(bytes).unwrap();
+        let mut lines = Lines::new(bytes);
         let mut all = Vec::new();
         while let Some(line) = lines.next_line().unwrap() {
             all.push((lines.number(), line));
@@ -195,7 +169,7 @@ mod tests {
 
     #[test]
     fn a_line_that_is_no_text_is_said_by_its_number() {
-        let mut lines = Lines::new(&b"{}\n\"caf\xe9\"\n"[..]).unwrap();
+        let mut lines = Lines::new(&b"{}\n\"caf\xe9\"\n"[..]);
         lines.next_line().unwrap();
         assert!(lines.next_line().unwrap_err().to_string().contains("0xE9"));
         assert_eq!(lines.number(), 2);
@@ -206,20 +180,26 @@ mod tests {
         let text = format!("{}\n{}\nlast", "a".repeat(LINE_BYTES_MAX), "b".repeat(3 * LINE_BYTES_MAX));
         let lengths: Vec<_> = read(text.as_bytes()).into_iter().map(|(number, line)| (number, line.len())).collect();
         assert_eq!(lengths, [(1, LINE_BYTES_MAX), (2, LINE_BYTES_MAX + 1), (3, 4)]);
-        let endless = Lines::new(BufReader::new(io::repeat(b'a'))).unwrap().next_line();
+        let endless = Lines::new(io::repeat(b'a')).next_line();
         assert_eq!(endless.unwrap_err().to_string(), "line 1 is longer than 64 MiB; expected text");
     }
 
     #[test]
-    fn a_log_may_begin_with_zeros_and_hold_other_encodings() {
-        let mut lines = Lines::new(&b"\0\0\0one\ncaf\xe9\n"[..]).unwrap();
-        assert_eq!(lines.next_lossy().unwrap().unwrap(), "one");
-        assert_eq!(lines.next_lossy().unwrap().unwrap(), "caf\u{fffd}");
+    fn damaged_or_unmarked_utf16_is_refused_in_a_trace() {
+        let error = |bytes: &[u8]| Lines::new(bytes).next_line().unwrap_err().to_string();
+        assert!(error(b"{\0}\0").contains("UTF-16 without a byte order mark"));
+        assert!(error(b"\xff\xfe{\0\0\xd8}\0").contains("damaged character"));
     }
 
     #[test]
-    fn a_packed_file_that_cannot_be_read_is_named_as_such() {
-        assert!(unzipped(&b"\xfd7zXZ\0\0"[..]).err().unwrap().to_string().contains("xzcat"));
+    fn invalid_bytes_in_a_log_are_replaced() {
+        let mut lines = Lines::new(&b"caf\xe9\n\xef\xbb\xbfjoined\n"[..]);
+        assert_eq!(lines.next_lossy().unwrap().unwrap(), "caf\u{fffd}");
+        assert_eq!(lines.next_lossy().unwrap().unwrap(), "joined");
+    }
+
+    #[test]
+    fn a_truncated_gzip_file_is_named_as_such() {
         let truncated = unzipped(&b"\x1f\x8b\x08\0"[..]).unwrap().read_to_end(&mut Vec::new());
         assert!(truncated.unwrap_err().to_string().contains("truncated gzip"));
     }

@@ -5,6 +5,11 @@
 
 use std::fmt;
 
+use breaker_client::terminal::screen::Screen;
+use breaker_client::terminal::table::{self, Cell, Column};
+pub use breaker_client::terminal::text::cut;
+use breaker_client::terminal::text::width;
+
 use crate::metric::plain;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -48,26 +53,16 @@ impl Table {
 impl fmt::Display for Table {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let columns = self.rows.first().map_or(0, Vec::len);
-        let width = |column: usize| {
-            let cells = self.rows.iter().filter_map(|row| row.get(column));
-            cells.map(|cell| cell.chars().count()).max().unwrap_or_default()
-        };
-        let mut widths: Vec<_> = (0..columns).map(width).collect();
-        let others: usize = widths.iter().skip(1).map(|width| width + GAP).sum();
-        if let Some(first) = widths.first_mut() {
-            *first = (*first).min(PAGE.saturating_sub(others).max(WORD_MIN));
-        }
-        let aligned: Vec<_> = (0..columns).map(|column| self.is_of_numbers(column)).collect();
+        let widest = |column: usize| self.rows.iter().map(|row| width(&row[column])).max().unwrap_or_default();
+        let room = PAGE.saturating_sub((1..columns).map(|column| widest(column) + table::GAP.len()).sum());
+        let column = |column| if self.is_of_numbers(column) { Column::right("") } else { Column::whole("") };
+        // The titles are an ordinary row, and the printer's last column, which would wrap, stays empty.
+        let mut table = table::Table::new((0..columns).map(column).collect(), "");
         for row in &self.rows {
-            let cells = row.iter().zip(&widths).zip(&aligned);
-            let cells = cells.map(|((cell, &width), of_numbers)| match of_numbers {
-                true => format!("{cell:>width$}"),
-                false => format!("{:width$}", cut(cell, width)),
-            });
-            let line = cells.collect::<Vec<_>>().join(&" ".repeat(GAP));
-            writeln!(f, "{}", line.trim_end())?;
+            let first = cut(&row[0], room.max(WORD_MIN));
+            table.push([&first].into_iter().chain(&row[1..]).map(String::as_str).chain([""]).map(Cell::from).collect());
         }
-        Ok(())
+        f.write_str(&table.render_parts(Screen::PIPE).1.concat())
     }
 }
 
@@ -91,14 +86,6 @@ pub fn short(value: f64) -> String {
         ..1e9 => scaled(1e6, 'M'),
         _ => format!("{value:.0e}"),
     }
-}
-
-/// Truncates a text to `width` characters.
-pub fn cut(text: &str, width: usize) -> String {
-    if text.chars().count() <= width {
-        return text.to_owned();
-    }
-    text.chars().take(width.saturating_sub(1)).chain(['…']).collect()
 }
 
 /// How far lines begin from the edge.
@@ -139,9 +126,6 @@ pub fn wrapped(text: &str, indent: Indent) -> String {
 
 /// The default width of a terminal.
 pub const PAGE: usize = 80;
-
-/// Between two columns.
-const GAP: usize = 2;
 
 /// A first column cut to less says nothing any more.
 const WORD_MIN: usize = 8;

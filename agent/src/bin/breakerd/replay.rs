@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::fs::File;
-use std::io::{self, BufReader, BufWriter, Read, Write};
+use std::io::{self, BufWriter, Read, Write};
 use std::path::{Path, PathBuf};
 
 use breaker_agent::config::Config;
@@ -20,8 +20,7 @@ pub(crate) fn trace(asked: &cli::Replay, config: &Config) -> Result<(), BoxError
         return Err("replay needs a service and a trace".into());
     };
     let mut replay = Replay::new(config, service, asked.seed)?;
-    let unread = |error: io::Error| format!("{}: {error}", file.display());
-    let mut trace = Lines::new(BufReader::new(open_input(file)?)).map_err(unread)?;
+    let mut trace = Lines::new(open_input(file)?);
     let mut out = BufWriter::new(io::stdout().lock());
     while let Some(line) = trace.next_line().transpose() {
         let outcomes = line.map_err(Into::into).and_then(|line| Ok(replay.line(line.trim())?));

@@ -90,18 +90,25 @@ fn comments_below_a_replaced_value_stay() {
 }
 
 #[test]
-fn encoding_and_line_endings_stay() {
-    let before = format!("{PAY}      timeout: 1s # größe");
-    let after = format!("{before}\n      detection: adaptive\n");
-    let encoders: [fn(&str) -> Vec<u8>; 3] = [
-        |text| text.into(),
-        |text| text.encode_utf16().flat_map(u16::to_le_bytes).collect(),
-        |text| text.encode_utf16().flat_map(u16::to_be_bytes).collect(),
-    ];
-    for encode in encoders {
-        for (mark, ending) in [("", "\n"), ("", "\r"), ("\u{feff}", "\n"), ("\u{feff}", "\r\n")] {
-            let saved = |text: &str| encode(&format!("{mark}{}", text.replace('\n', ending)));
-            assert_eq!(edited(&saved(&before), "{detection: adaptive}"), Some(saved(&after)), "{mark:?} {ending:?}");
+fn text_and_line_endings_stay_and_the_result_is_utf8() {
+    let service = ServiceName::parse("pay").unwrap();
+    for ending in ["\n", "\r", "\r\n"] {
+        let before = format!("{PAY}      timeout: 1s # größe 👩");
+        let after = format!("{before}\n      detection: adaptive\n").replace('\n', ending);
+        let plain = before.replace('\n', ending);
+        let marked = format!("\u{feff}{plain}");
+        let utf16 = |bytes: fn(u16) -> [u8; 2]| marked.encode_utf16().flat_map(bytes).collect::<Vec<u8>>();
+        let note = ["the edited file is UTF-8 without a byte order mark"];
+        for (bytes, notes) in [
+            (plain.into_bytes(), &note[..0]),
+            (marked.clone().into_bytes(), &note[..]),
+            (utf16(u16::to_le_bytes), &note[..]),
+            (utf16(u16::to_be_bytes), &note[..]),
+        ] {
+            let config = Config::load_bytes(&bytes, "test.yaml").unwrap();
+            let amended = amended_file(&bytes, &config, &service, "{detection: adaptive}").unwrap();
+            assert_eq!(String::from_utf8(amended.bytes).unwrap(), after);
+            assert_eq!(amended.notes, notes);
         }
     }
 }

@@ -4,7 +4,8 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
-use crate::config::yaml::encoding::{decoded, is_utf16};
+use breaker_client::encoding::decode;
+
 use crate::config::yaml::error::{ConfigError, Position};
 use crate::config::yaml::foreign::letters;
 use crate::config::yaml::tree::{Node, Value};
@@ -72,10 +73,7 @@ pub(super) fn elements(key: &str) -> Vec<Element> {
 
 /// Returns the documents of a file.
 pub(super) fn read(file: &str, bytes: &[u8]) -> Result<Vec<Vec<Property>>, ConfigError> {
-    // ISO 8859-1 is the standard encoding of `.properties` files.
-    let latin1 = || Cow::Owned(bytes.iter().copied().map(char::from).collect());
-    let text = decoded(bytes).or_else(|error| if is_utf16(bytes) { Err(error) } else { Ok(latin1()) })?;
-    let text = text.replace("\r\n", "\n").replace('\r', "\n");
+    let text = decode(bytes)?.replace("\r\n", "\n").replace('\r', "\n");
     let mut reader = Reader { file: file.into(), documents: Vec::new(), entries: Vec::new(), bytes: 0 };
     if is_yaml(file, &text) { reader.yaml(&text) } else { reader.properties(&text) }?;
     Ok(reader.documents)

@@ -46,6 +46,23 @@ fn all_spellings_give_the_same_policy() {
 }
 
 #[test]
+fn iso_durations_may_have_days_and_fractions() {
+    for (text, ms) in [("P1DT2H3M4S", 93_784_000), ("P2D", 172_800_000), ("+pt0,5s", 500), ("PT90M", 5_400_000)] {
+        assert_eq!(values::duration(text).map(|duration| duration.as_millis()), Ok(ms), "{text}");
+    }
+    for wrong in ["P", "PT", "P1M", "P1Y", "-PT5S", "PT5"] {
+        assert_eq!(values::duration(wrong), Err("a duration such as 5s, 5000 or PT5S"), "{wrong}");
+    }
+}
+
+#[test]
+fn a_file_in_latin1_is_refused_with_its_position() {
+    let files = [("a.properties".to_owned(), b"a=b\n# caf\xe9\n".to_vec())];
+    let error = import(&files, &with_limits(Vec::new())).err().unwrap().to_string();
+    assert_eq!(error, "a.properties:2:6: expected UTF-8, got the byte 0xE9; save the file as UTF-8");
+}
+
+#[test]
 fn instances_inherit_as_in_resilience4j() {
     let result = imported(
         "resilience4j.circuitbreaker:

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use crate::config::yaml::foreign::letters;
-use crate::config::yaml::spelling::decimal;
+use crate::config::yaml::spelling::iso_duration;
 
 pub(super) type Parsed<T> = Result<T, &'static str>;
 
@@ -44,9 +44,7 @@ pub(super) fn state(text: &str) -> Parsed<&'static str> {
 /// Reads `5000`, which is in milliseconds, `5s` or `PT5S`.
 pub(super) fn duration(text: &str) -> Parsed<Duration> {
     let text = text.trim_start_matches('+').to_lowercase();
-    text.strip_prefix('p')
-        .map_or_else(|| simple_duration(&text), iso_duration)
-        .ok_or("a duration such as 5s, 5000 or PT5S")
+    simple_duration(&text).or_else(|| iso_duration(&text)).ok_or("a duration such as 5s, 5000 or PT5S")
 }
 
 fn simple_duration(text: &str) -> Option<Duration> {
@@ -62,16 +60,6 @@ fn simple_duration(text: &str) -> Option<Duration> {
         _ => return None,
     };
     count(amount).ok()?.checked_mul(nanos).map(Duration::from_nanos)
-}
-
-fn iso_duration(text: &str) -> Option<Duration> {
-    let (days, time) = text.split_once('t').unwrap_or((text, ""));
-    let days = days.split_inclusive('d').map(|part| simple_duration(part).filter(|_| part.ends_with('d')));
-    let time = time.split_inclusive(['h', 'm', 's']).map(|part| match part.strip_suffix('s') {
-        Some(seconds) => decimal(&seconds.replace(',', "."), 9).map(Duration::from_nanos),
-        None => simple_duration(part).filter(|_| part.ends_with(['h', 'm'])),
-    });
-    days.chain(time).reduce(|sum, part| sum?.checked_add(part?))?
 }
 
 const SECOND: u64 = 1_000_000_000;

@@ -7,6 +7,8 @@
 
 use std::fmt;
 
+use breaker_client::encoding::DecodeError;
+
 use super::lookalike::is_hidden;
 
 /// A position in the file. Both numbers count from 1, and are 0 for values from elsewhere.
@@ -32,18 +34,16 @@ pub struct ConfigErrors {
     errors: Vec<ConfigError>,
 }
 
-impl Position {
-    /// The position just after `text`.
-    pub(crate) fn after(text: &str) -> Self {
-        let last = text.rsplit('\n').next().unwrap_or_default();
-        let count = |n: usize| u32::try_from(n).unwrap_or(u32::MAX).saturating_add(1);
-        Self { line: count(text.matches('\n').count()), column: count(last.chars().count()) }
-    }
-}
-
 impl ConfigError {
     pub(crate) fn at(position: Position, text: String) -> Self {
         Self { position: Some(position), text }
+    }
+}
+
+impl From<DecodeError> for ConfigError {
+    fn from(error: DecodeError) -> Self {
+        let [line, column] = [error.line, error.column].map(|count| u32::try_from(count).unwrap_or(u32::MAX));
+        Self::at(Position { line, column }, error.problem)
     }
 }
 

@@ -2,6 +2,9 @@
 
 use std::time::Duration;
 
+use jiff::SpanRelativeTo;
+use jiff::fmt::temporal::SpanParser;
+
 use crate::core::policy::Rate;
 
 /// `1h30m`.
@@ -11,22 +14,19 @@ pub(crate) fn duration_text(duration: Duration) -> String {
 
 /// Converts a .NET (`00:00:30`) or ISO 8601 (`PT30S`) duration to our notation.
 pub(crate) fn other_duration(text: &str) -> Option<String> {
+    iso_duration(text).or_else(|| dotnet_duration(text)).map(duration_text)
+}
+
+/// Reads `PT30S` or `P1DT12H`. Months and years have no fixed length, and are refused.
+pub(crate) fn iso_duration(text: &str) -> Option<Duration> {
+    let span = SpanParser::new().parse_span(text).ok()?;
+    span.to_duration(SpanRelativeTo::days_are_24_hours()).ok()?.try_into().ok()
+}
+
+fn dotnet_duration(text: &str) -> Option<Duration> {
     let number = |part: &str| part.parse::<u64>().ok().filter(|_| part.bytes().all(|b| b.is_ascii_digit()));
-    let seconds = if let Some(iso) = text.strip_prefix("PT") {
-        let (mut rest, mut seconds) = (iso, 0_u64);
-        for (unit, length) in [('H', 3_600), ('M', 60), ('S', 1)] {
-            if let Some((count, behind)) = rest.split_once(unit) {
-                seconds = seconds.checked_add(number(count)?.checked_mul(length)?)?;
-                rest = behind;
-            }
-        }
-        rest.is_empty().then_some(seconds)?
-    } else {
-        let parts = text.split(':').map(number).collect::<Option<Vec<_>>>()?;
-        let [hours, minutes, seconds] = parts[..] else { return None };
-        hours.checked_mul(3_600)?.checked_add(minutes.checked_mul(60)?)?.checked_add(seconds)?
-    };
-    Some(duration_text(Duration::from_secs(seconds)))
+    let [hours, minutes, seconds] = text.split(':').map(number).collect::<Option<Vec<_>>>()?[..] else { return None };
+    hours.checked_mul(3_600)?.checked_add(minutes.checked_mul(60)?)?.checked_add(seconds).map(Duration::from_secs)
 }
 
 /// `0.5` is `50%`; nothing if it is no part of a whole.

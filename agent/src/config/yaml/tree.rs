@@ -123,7 +123,7 @@ impl Node {
                 Value::List(items.into_iter().map(|item| Self::of(item, text)).collect::<Result<_, _>>()?)
             }
             Raw::Map(entries) => {
-                let entry = |(key, value)| Ok((Key::of(key, text)?, Self::of(value, text)?));
+                let entry = |(key, value)| Ok::<_, ConfigError>((Key::of(key, text)?, Self::of(value, text)?));
                 Value::Map(entries.into_iter().map(entry).collect::<Result<_, _>>()?)
             }
         };

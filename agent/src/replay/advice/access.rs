@@ -7,8 +7,7 @@
 //! The formats were checked against logs of nginx 1.22, Apache 2.4, HAProxy 2.6, Envoy 1.40, Traefik 3.7 and Caddy
 //! 2.11. For ingress-nginx and Istio, nginx and Envoy ran with their format strings. ALB follows published examples.
 //!
-//! Instances beyond 5,000 of a service count as the service itself. A line longer than 1 MiB is skipped, and a file in
-//! UTF-16 has at most 256 MiB.
+//! Instances beyond 5,000 of a service count as the service itself. A line longer than 1 MiB is skipped.
 //!
 //! A replay gives each service a whole worker pool, whereas real services share one. It therefore understates the
 //! losses of a small pool, and of services that are slow at the same time. Calls that a live proxy would have sent to

@@ -72,6 +72,15 @@ fn a_message_names_the_line_the_column_and_what_is_expected() {
 }
 
 #[test]
+fn damaged_or_unmarked_utf16_is_refused() {
+    let text = "\u{feff}unix_ms,caller,duration_ms,service\n1,a,1,cart";
+    let bytes: Vec<u8> = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
+    let error = |bytes: &[u8]| Calls::read(bytes).unwrap_err().to_string();
+    assert!(error(&bytes[2..]).contains("UTF-16 without a byte order mark"));
+    assert_eq!(error(&bytes[..bytes.len() - 1]), "line 2: a name has a damaged character (U+FFFD)");
+}
+
+#[test]
 fn a_file_without_the_columns_is_refused() {
     for text in ["", "\n\n", "time,service\n1,a\n", "{\"at_ms\": 0}\n", "unix_ms,caller,service\n1,a,b\n"] {
         assert!(wrong(text).contains("unix_ms, caller, service, duration_ms and perhaps failed"), "{text:?}");

@@ -6,9 +6,9 @@ use std::fs::File;
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
-use breaker_agent::config::yaml::encoding::decoded;
 use breaker_agent::config::yaml::tree::{Node, Value};
 use breaker_agent::config::{Config, FILE_BYTES_MAX};
+use breaker_client::encoding::decode;
 
 /// Returns the file that a scenario's `agent` names. A relative path starts at the scenario's directory.
 pub(super) fn named_in(tree: &Node, scenario_file: &str) -> Option<PathBuf> {
@@ -44,12 +44,11 @@ pub(super) fn read(path: &Path) -> Result<Node, String> {
 /// Reads up to one byte past the size limit, so that the caller can report an oversized file.
 ///
 /// # Errors
-/// If the file cannot be read, or is neither UTF-8 nor UTF-16.
+/// If the file cannot be read, or decoded.
 pub fn read_text(path: &Path) -> io::Result<String> {
     let mut bytes = Vec::new();
     File::open(path)?.take(FILE_BYTES_MAX as u64 + 1).read_to_end(&mut bytes)?;
-    let text = decoded(&bytes).map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error.text))?;
-    Ok(text.into_owned())
+    Ok(decode(&bytes)?.into_owned())
 }
 
 const HOST_SECTIONS: [&str; 6] = ["node", "socket", "http", "proxies", "fleet", "drills"];

@@ -8,6 +8,7 @@ use super::services::Services;
 use super::summary::{Sample, Summary};
 use super::wrapper::{Unwrapped, Unwrapper, Wrapper};
 use super::{Access, AccessError, CALLS_MAX, json};
+use crate::replay::lines::not_text;
 use crate::replay::{LINE_BYTES_MAX, Lines, unzipped};
 
 /// Collects the calls of several logs. Their order does not matter.
@@ -61,9 +62,13 @@ impl<'f> AccessReader<'f> {
     }
 
     fn lines(&mut self, file: &str, source: impl Read) -> Result<(), AccessError> {
-        let mut lines = Lines::new(unzipped(source)?)?;
+        let mut lines = Lines::new(unzipped(source)?);
         let (calls_before, mut has_lines) = (self.calls, false);
         while let Some(line) = lines.next_lossy()? {
+            // A log that was truncated while its writer kept its position begins with zeros.
+            if self.calls == calls_before && line.trim_start_matches('\0').contains('\0') {
+                return Err(not_text().into());
+            }
             has_lines = true;
             self.is_unterminated = lines.is_unterminated();
             if let Err(why) = self.line(&line, 1) {
@@ -102,7 +107,7 @@ impl<'f> AccessReader<'f> {
         if line.len() > LINE_BYTES_MAX {
             return Err(Skip::TooLong);
         }
-        let (format, line) = (self.format, line.trim_start());
+        let (format, line) = (self.format, line.trim_start_matches('\0').trim_start());
         if let Some(object) = json::object(line) {
             let assigned = || format.assigned.iter().map(|field| field.name.as_str()).collect();
             self.unused_keys.get_or_insert_with(assigned).retain(|key| !json::has_value(&object, key));

@@ -122,6 +122,19 @@ fn a_truncated_last_line_is_no_call_of_a_shorter_format() {
 }
 
 #[test]
+fn a_file_that_is_no_text_is_refused_but_zeros_in_a_log_are_not() {
+    let log = line(0, 200).repeat(2);
+    let utf16 = |text: &str, bytes: fn(u16) -> [u8; 2]| text.encode_utf16().flat_map(bytes).collect::<Vec<u8>>();
+    for bytes in [utf16(&log, u16::to_le_bytes), utf16(&log, u16::to_be_bytes), b"\xfd7zXZ\0\0\x04".to_vec()] {
+        let error = Access::read(&bytes[..]).unwrap_err().to_string();
+        assert!(error.contains("UTF-16 without a byte order mark; unpack the file"), "{error}");
+    }
+    for bytes in [utf16(&format!("\u{feff}{log}"), u16::to_be_bytes), format!("\0\0\0{log}cut\0\0\n").into_bytes()] {
+        assert_eq!(Access::read(&bytes[..]).unwrap().services[0].calls.len(), 2);
+    }
+}
+
+#[test]
 fn a_truncated_gzip_file_is_read_up_to_the_cut() {
     let mut gzip = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::none());
     io::Write::write_all(&mut gzip, line(0, 200).repeat(1_000).as_bytes()).unwrap();

@@ -4,36 +4,36 @@
 //! their cells lose the middle; numbers are never cut. The last column takes the rest and wraps, or moves below its row
 //! if too little is left. If the other columns do not fit either, each row becomes a paragraph with the titles in it.
 
-use breaker_client::summary::Summary;
-use breaker_client::text::visible;
-use breaker_client::views::Verdict;
-use breaker_client::wire::State;
+use crate::summary::Summary;
+use crate::text::visible;
+use crate::views::Verdict;
+use crate::wire::State;
 
 use super::screen::{Ink, Screen};
 use super::text::{cut, elide, state, width, wrap};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Align {
+pub enum Align {
     Left,
     Right,
 }
 
 /// A column: its title, its alignment, and the columns of the terminal it may keep where there is little room.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Column {
-    pub(crate) title: &'static str,
-    pub(crate) align: Align,
-    pub(crate) least: usize,
+pub struct Column {
+    pub title: &'static str,
+    pub align: Align,
+    pub least: usize,
 }
 
 #[derive(Clone, Debug)]
-pub(crate) struct Cell {
+pub struct Cell {
     text: String,
     ink: Ink,
 }
 
 #[derive(Debug)]
-pub(crate) struct Table {
+pub struct Table {
     columns: Vec<Column>,
     last: &'static str,
     rows: Vec<Vec<Cell>>,
@@ -47,12 +47,12 @@ enum Layout {
 }
 
 impl Cell {
-    pub(crate) fn inked(text: &str, ink: Ink) -> Self {
+    pub fn inked(text: &str, ink: Ink) -> Self {
         Self { text: visible(text).into_owned(), ink }
     }
 
     /// A state in its colour.
-    pub(crate) fn of_state(of: State) -> Self {
+    pub fn of_state(of: State) -> Self {
         let ink = match of {
             State::Closed => Ink::Good,
             State::HalfOpen | State::Ramping => Ink::Warning,
@@ -63,7 +63,7 @@ impl Cell {
     }
 
     /// A verdict in its colour.
-    pub(crate) fn of_verdict(verdict: Verdict) -> Self {
+    pub fn of_verdict(verdict: Verdict) -> Self {
         let ink = match verdict {
             Verdict::Down => Ink::Bad,
             Verdict::Degraded | Verdict::Recovering => Ink::Warning,
@@ -74,7 +74,7 @@ impl Cell {
     }
 
     /// A breaker's state. A closed one has the colour of the service's verdict.
-    pub(crate) fn of_service(service: &Summary<'_>) -> Self {
+    pub fn of_service(service: &Summary<'_>) -> Self {
         let verdict = service.open_elsewhere_ms().map_or(service.verdict().unwrap_or_default(), |_| Verdict::Down);
         match service.status.state {
             State::Closed => Self::of_verdict(verdict).with_text(state(State::Closed)),
@@ -83,7 +83,7 @@ impl Cell {
     }
 
     /// Another text in the same colour.
-    pub(crate) fn with_text(self, text: &str) -> Self {
+    pub fn with_text(self, text: &str) -> Self {
         Self::inked(text, self.ink)
     }
 }
@@ -101,41 +101,41 @@ impl From<String> for Cell {
 }
 
 impl Column {
-    pub(crate) fn left(title: &'static str, least: usize) -> Self {
+    pub fn left(title: &'static str, least: usize) -> Self {
         Self { title, align: Align::Left, least }
     }
 
     /// A column of names that are never cut.
-    pub(crate) fn whole(title: &'static str) -> Self {
+    pub fn whole(title: &'static str) -> Self {
         Self::left(title, usize::MAX)
     }
 
     /// A column of numbers, which are never cut.
-    pub(crate) fn right(title: &'static str) -> Self {
+    pub fn right(title: &'static str) -> Self {
         Self { title, align: Align::Right, least: usize::MAX }
     }
 }
 
 impl Table {
     /// A table with these columns and a last one that takes the rest.
-    pub(crate) fn new(columns: Vec<Column>, last: &'static str) -> Self {
+    pub fn new(columns: Vec<Column>, last: &'static str) -> Self {
         Self { columns, last, rows: Vec::new() }
     }
 
     /// Adds a row: a cell for each column and one for the last.
-    pub(crate) fn push(&mut self, row: Vec<Cell>) {
+    pub fn push(&mut self, row: Vec<Cell>) {
         assert_eq!(row.len(), self.columns.len() + 1, "invariant: a row has a cell for every column");
         self.rows.push(row);
     }
 
     /// The table as lines, each with its end.
-    pub(crate) fn render(&self, screen: Screen) -> String {
+    pub fn render(&self, screen: Screen) -> String {
         let (header, rows) = self.render_parts(screen);
         header + &rows.concat()
     }
 
     /// The header, which may be empty, and the lines of each row.
-    pub(crate) fn render_parts(&self, screen: Screen) -> (String, Vec<String>) {
+    pub fn render_parts(&self, screen: Screen) -> (String, Vec<String>) {
         let titles: Vec<Cell> = self.titles().map(Cell::from).collect();
         let rows = self.rows.iter();
         match self.layout(screen) {
@@ -268,7 +268,7 @@ fn limited(mut lines: Vec<String>, room: usize) -> Vec<String> {
 }
 
 /// Between columns.
-const GAP: &str = "  ";
+pub const GAP: &str = "  ";
 
 /// Fewest columns in which the last one can be read.
 const LAST_LEAST: usize = 24;
@@ -282,7 +282,7 @@ const WRAP_MAX: usize = 8;
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::screen::Palette;
+    use crate::terminal::screen::Palette;
 
     fn shown(width: Option<usize>) -> String {
         let mut table = Table::new(vec![Column::left("SERVICE", 8), Column::right("CALLS")], "WHY");

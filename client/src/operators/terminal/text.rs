@@ -3,12 +3,12 @@
 //! Widths are what terminals take for each character by itself, as Unicode's tables have them: combining marks nothing, most
 //! of East Asia and the emojis two columns.
 
-pub(crate) use breaker_client::text::{brief, brief_us, percent, plural, time_ago};
-use breaker_client::wire::State;
+pub use crate::text::{brief, brief_us, percent, plural, time_ago};
+use crate::wire::State;
 use unicode_width::UnicodeWidthChar;
 
 /// The state as people write it, which is also how the command line's verbs are written.
-pub(crate) fn state(state: State) -> &'static str {
+pub fn state(state: State) -> &'static str {
     match state {
         State::Closed => "closed",
         State::Open => "open",
@@ -21,7 +21,7 @@ pub(crate) fn state(state: State) -> &'static str {
 }
 
 /// Columns the text takes at most.
-pub(crate) fn width(text: &str) -> usize {
+pub fn width(text: &str) -> usize {
     text.chars().map(char_width).sum()
 }
 
@@ -30,7 +30,7 @@ fn char_width(c: char) -> usize {
 }
 
 /// The text in at most `room` columns, with the middle left out where it is too long: names differ at both ends.
-pub(crate) fn elide(text: &str, room: usize) -> String {
+pub fn elide(text: &str, room: usize) -> String {
     if width(text) <= room {
         return text.to_owned();
     }
@@ -45,7 +45,7 @@ pub(crate) fn elide(text: &str, room: usize) -> String {
 }
 
 /// The text in at most `room` columns, cut at the end.
-pub(crate) fn cut(text: &str, room: usize) -> String {
+pub fn cut(text: &str, room: usize) -> String {
     if width(text) <= room {
         return text.to_owned();
     }
@@ -64,7 +64,7 @@ fn take(chars: impl Iterator<Item = char>, room: usize) -> Vec<char> {
 }
 
 /// The words of the text in lines of at most `room` columns (at least two, a wide character's), longer words broken.
-pub(crate) fn wrap(text: &str, room: usize) -> Vec<String> {
+pub fn wrap(text: &str, room: usize) -> Vec<String> {
     let room = room.max(2);
     let mut lines = vec![String::new()];
     for word in text.split(' ').filter(|word| !word.is_empty()) {
@@ -93,7 +93,7 @@ fn push_broken(lines: &mut Vec<String>, word: &str, room: usize) {
 }
 
 /// A count in at most five columns, rounded down: `99999`, `123k`, `45.6M`.
-pub(crate) fn count(n: u64) -> String {
+pub fn count(n: u64) -> String {
     const UNITS: [(u64, char); 6] = [
         (1_000_000_000_000_000_000, 'E'),
         (1_000_000_000_000_000, 'P'),

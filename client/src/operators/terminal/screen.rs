@@ -5,28 +5,28 @@
 
 use std::ffi::OsStr;
 
-use breaker_client::text::visible;
+use crate::text::visible;
 
 use super::text::wrap;
 
 /// Where text goes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Screen {
-    pub(crate) palette: Palette,
+pub struct Screen {
+    pub palette: Palette,
     /// Columns of a line; `None` for as many as it needs.
-    pub(crate) width: Option<usize>,
+    pub width: Option<usize>,
 }
 
 /// Whether colours may be used.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Palette {
+pub enum Palette {
     Plain,
     Ansi,
 }
 
 /// What a colour says.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Ink {
+pub enum Ink {
     Normal,
     Good,
     Warning,
@@ -36,21 +36,21 @@ pub(crate) enum Ink {
 
 /// A terminal, as the system and the environment describe it.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Terminal<'a> {
+pub struct Terminal<'a> {
     /// What the terminal itself says; 0 where it does not know.
-    pub(crate) columns: usize,
+    pub columns: usize,
     /// `$COLUMNS`.
-    pub(crate) configured: Option<&'a OsStr>,
+    pub configured: Option<&'a OsStr>,
     /// `$TERM`.
-    pub(crate) kind: Option<&'a OsStr>,
+    pub kind: Option<&'a OsStr>,
 }
 
 impl Screen {
     /// A pipe or a file.
-    pub(crate) const PIPE: Self = Self { palette: Palette::Plain, width: None };
+    pub const PIPE: Self = Self { palette: Palette::Plain, width: None };
 
     /// A terminal; without colours if it has none, or `NO_COLOR` is set to anything.
-    pub(crate) fn terminal(terminal: Terminal<'_>, no_color: Option<&OsStr>) -> Self {
+    pub fn terminal(terminal: Terminal<'_>, no_color: Option<&OsStr>) -> Self {
         let configured = || terminal.configured?.to_str()?.parse().ok().filter(|columns| *columns > 0);
         let columns =
             Some(terminal.columns).filter(|columns| *columns > 0).or_else(configured).unwrap_or(COLUMNS_DEFAULT);
@@ -63,7 +63,7 @@ impl Screen {
     }
 
     /// The text in a colour, where there are any.
-    pub(crate) fn paint(self, text: &str, ink: Ink) -> String {
+    pub fn paint(self, text: &str, ink: Ink) -> String {
         let code = match (self.palette, ink) {
             (Palette::Plain, _) | (_, Ink::Normal) => return text.to_owned(),
             (Palette::Ansi, Ink::Good) => "32",
@@ -75,25 +75,25 @@ impl Screen {
     }
 
     /// A sentence in as many lines as it takes.
-    pub(crate) fn sentence(self, sentence: &str) -> String {
+    pub fn sentence(self, sentence: &str) -> String {
         self.inked(sentence, Ink::Normal)
     }
 
     /// The same in a colour.
-    pub(crate) fn inked(self, sentence: &str, ink: Ink) -> String {
+    pub fn inked(self, sentence: &str, ink: Ink) -> String {
         let lines = wrap(&visible(sentence), self.room(0));
         lines.iter().map(|line| self.paint(line, ink) + "\n").collect()
     }
 
     /// A fact under its title, in as many lines as it takes.
-    pub(crate) fn fact(self, title: &str, content: &str) -> String {
+    pub fn fact(self, title: &str, content: &str) -> String {
         let lines = wrap(&visible(content), self.room(INDENT));
         let titles = std::iter::once(title).chain(std::iter::repeat(""));
         lines.iter().zip(titles).map(|(line, title)| format!("  {title:<9}{line}\n")).collect()
     }
 
     /// Returns the columns left after `taken`.
-    pub(crate) fn room(self, taken: usize) -> usize {
+    pub fn room(self, taken: usize) -> usize {
         self.width.map_or(usize::MAX, |width| width.saturating_sub(taken))
     }
 }
