@@ -69,6 +69,7 @@ mod client;
 mod connection;
 mod counters;
 pub mod deadline;
+#[cfg(feature = "_internal")]
 #[doc(hidden)]
 pub mod encoding;
 mod error;
@@ -126,6 +127,9 @@ pub use operators::commands;
 pub use operators::display::documents::Applied;
 #[doc(hidden)]
 pub use operators::display::{accounts, documents, duration, explain, rejections, summary};
+#[cfg(feature = "_internal")]
+#[doc(hidden)]
+pub use operators::terminal;
 #[doc(hidden)]
 pub use operators::{queries, text, views};
 pub use options::{AcquireOptions, DEADLINE_MAX, MeasuredBy, Options};

@@ -7,5 +7,8 @@ pub(crate) mod display;
 #[cfg(feature = "_internal")]
 mod fetch;
 pub mod queries;
+#[cfg(feature = "_internal")]
+#[doc(hidden)]
+pub mod terminal;
 pub mod text;
 pub mod views;
