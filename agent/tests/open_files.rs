@@ -26,15 +26,12 @@ fn said_under(limits: &str) -> String {
 #[test]
 fn agent_warns_and_runs_if_the_open_file_limit_is_too_low() {
     let said = said_under("ulimit -S -n 100 && ulimit -H -n 200");
-    assert!(
-        said.contains("cannot raise the open file limit enough for 1024 connections") && said.contains("limit=200"),
-        "{said}"
-    );
+    assert!(said.contains("the limit of 200 open files leaves room for"), "{said}");
     assert!(said.contains("is ready"), "{said}");
 }
 
 #[test]
 fn an_agent_that_can_raise_the_limit_of_open_files_says_nothing_of_it() {
     let said = said_under("ulimit -S -n 100");
-    assert!(said.contains("is ready") && !said.contains("open file limit"), "{said}");
+    assert!(said.contains("is ready") && !said.contains("open files"), "{said}");
 }

@@ -1,7 +1,5 @@
 //! Integration with HTTP and gRPC libraries, and the classification of responses and errors.
 
-#[cfg(feature = "fallback")]
-mod attribution;
 #[cfg(any(feature = "reqwest", feature = "tower"))]
 pub(crate) mod body;
 #[cfg(feature = "http")]

@@ -61,7 +61,7 @@ fn take_over(folder: &Path, socket: &Path) -> io::Result<Claim> {
         match fs::remove_file(&source) {
             Ok(()) => tracing::info!("moved {} to {}", source.display(), folder.display()),
             Err(error) => {
-                tracing::warn!(%error, "copied {} to {}, but cannot delete it", source.display(), folder.display())
+                tracing::warn!(%error, "copied {} to {}, but cannot delete it", source.display(), folder.display());
             }
         }
     }

@@ -4,6 +4,9 @@
 //! Such a failure trips this host's breaker but is never sent to peers. HTTP and gRPC libraries wrap the system's
 //! error, so the whole chain of sources is searched.
 
+#[cfg(feature = "fallback")]
+mod attribution;
+
 use std::error::Error;
 use std::io;
 
@@ -60,7 +63,7 @@ impl CallReport {
     #[must_use]
     pub fn of_error(error: &(dyn Error + 'static), kind: &str) -> Self {
         #[cfg(feature = "fallback")]
-        crate::call::inner_outcome::record_error(kind, || super::attribution::of_error(error, kind));
+        crate::call::inner_outcome::record_error(kind, || attribution::of_error(error, kind));
         if has_cause(error, &|cause| cause.is::<Rejected>() || begins_with(cause, &UPLOAD_FAILED)) {
             Self::of(Outcome::Cancelled)
         } else if has_cause(error, &|cause| begins_with(cause, &NOT_SENT)) {
@@ -120,7 +123,7 @@ impl CallReport {
 }
 
 /// Returns whether a connection could not be made, or was lost.
-pub(super) fn is_connection_error(error: &(dyn Error + 'static)) -> bool {
+fn is_connection_error(error: &(dyn Error + 'static)) -> bool {
     use io::ErrorKind::{BrokenPipe, ConnectionAborted, ConnectionRefused, ConnectionReset};
     let mut kinds = causes(error).filter_map(|cause| Some(cause.downcast_ref::<io::Error>()?.kind()));
     kinds.any(|kind| matches!(kind, BrokenPipe | ConnectionAborted | ConnectionRefused | ConnectionReset))
@@ -171,7 +174,7 @@ pub(crate) fn is_of_a_request(error: &(dyn Error + 'static)) -> bool {
 }
 
 #[cfg(feature = "reqwest")]
-pub(super) fn reqwest_error<'e>(cause: &'e (dyn Error + 'static)) -> Option<&'e reqwest::Error> {
+fn reqwest_error<'e>(cause: &'e (dyn Error + 'static)) -> Option<&'e reqwest::Error> {
     match cause.downcast_ref() {
         Some(reqwest_middleware::Error::Reqwest(error)) => Some(error),
         _ => cause.downcast_ref(),
@@ -195,7 +198,7 @@ fn is_timeout(cause: &(dyn Error + 'static)) -> bool {
     }
 }
 
-pub(super) fn begins_with(cause: &dyn Error, messages: &[&str]) -> bool {
+fn begins_with(cause: &dyn Error, messages: &[&str]) -> bool {
     let text = cause.to_string();
     messages.iter().any(|message| text.starts_with(message))
 }

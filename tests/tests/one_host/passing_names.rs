@@ -23,6 +23,7 @@ fn incidents_and_totals_survive_floods_before_and_after_a_restart() {
             let history = agent.ctl(&["--format", "json", "history", "quiet", "--here"]).well().json();
             history["stretches"].as_array()?.iter().any(|stretch| stretch["figures"]["calls"] == 3).then_some(())
         });
-        assert_eq!(agent.connect().status().agent.services, 10_000);
+        // A parent without calls or children is not saved.
+        assert!((9_999..=10_000).contains(&agent.connect().status().agent.services));
     }
 }

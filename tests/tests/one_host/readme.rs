@@ -86,7 +86,7 @@ fn agrees(step: &Step, printed: &str, file: &Path) {
 
 #[test]
 fn the_walk_gives_what_the_manual_says() {
-    let agent = Plan::new("web-07", &policy("recovery_timeout: 5s")).flags(&["--gossip-listen", "127.0.0.1:0"]).start();
+    let agent = Plan::new("web-07", &policy("recovery_timeout: 5s")).start();
     let file = agent.plan().folder().join("demo.txt");
     let steps = walk();
     assert!(steps.len() >= 6, "the walk has {} commands", steps.len());

@@ -142,7 +142,8 @@ fn json_has_the_value_the_source_and_the_layer() {
     let rate = json!({"value": "50%", "source": "default", "layer": null});
     assert_eq!(page["circuit_breaker"]["failure_criteria"]["error_rate"], rate);
     let all = config.show().json();
-    assert_eq!(all["gossip"]["listen"]["value"], json!("127.0.0.1:7373"));
+    assert_eq!(all["gossip"], json!({"value": "off", "source": "default", "layer": null}));
+    assert_eq!(load("gossip: {keyring: /keys}").show().json()["gossip"]["listen"]["value"], json!("127.0.0.1:7373"));
     assert_eq!(all["services"]["payments/*"]["circuit_breaker"]["half_open"]["permits"]["value"], json!(4));
     assert_eq!(load("gossip: off").show().json()["gossip"]["value"], json!("off"));
 }

@@ -79,7 +79,7 @@ pub(super) fn resolved_view(naming: &Naming, mut request: ViewRequest) -> ViewRe
     match &mut request {
         ViewRequest::Service { service } => naming.resolve(service),
         ViewRequest::FullHistory(HistoryQuery { service, .. }) | ViewRequest::Verdicts { service } => {
-            service.iter_mut().for_each(|name| naming.resolve(name))
+            service.iter_mut().for_each(|name| naming.resolve(name));
         }
         ViewRequest::Services { .. } | ViewRequest::Hosts | ViewRequest::Calls { .. } => {}
     }

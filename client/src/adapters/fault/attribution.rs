@@ -5,7 +5,7 @@
 use std::error::Error;
 use std::io::{self, ErrorKind};
 
-use super::fault::{begins_with, causes, is_connection_error};
+use super::{begins_with, causes, is_connection_error};
 
 /// Returns whether an error without a status or code is the service's, if it gets this `kind`. `None` if nothing says so.
 pub(super) fn of_error(error: &(dyn Error + 'static), kind: &str) -> Option<bool> {
@@ -15,7 +15,7 @@ pub(super) fn of_error(error: &(dyn Error + 'static), kind: &str) -> Option<bool
 
 fn of_cause(cause: &(dyn Error + 'static)) -> Option<bool> {
     #[cfg(feature = "reqwest")]
-    if super::fault::reqwest_error(cause).is_some_and(|error| error.is_request() || error.is_body()) {
+    if super::reqwest_error(cause).is_some_and(|error| error.is_request() || error.is_body()) {
         return Some(true);
     }
     match cause.downcast_ref().map(io::Error::kind) {

@@ -40,7 +40,7 @@ async fn fetch(words: &CaptureArgs) -> Result<Snapshot, CaptureError> {
     let default = || Connector::default_locations(&Environment::of_process());
     let connector = words.socket.as_deref().map_or_else(default, Connector::path);
     let (client, progress) = (Client::connect_with(connector, &Options::with_deadline(DEADLINE)), Progress::new());
-    Ok(capture::fetch(&client, words.services.into(), |done, of| progress.services(done, of)).await?)
+    capture::fetch(&client, words.services.into(), |done, of| progress.services(done, of)).await
 }
 
 /// A view waits for the other hosts, and for the views before it.
