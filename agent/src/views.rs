@@ -251,7 +251,7 @@ const TURNS_MAX: usize = 8;
 /// this host's history.
 pub const HISTORY_REQUESTS_MAX: usize = 32;
 
-/// How long those wait for peers. Earlier releases of `breakerctl` give up after a second.
+/// How long those wait for peers. A client may give up after a second.
 const HISTORY_REQUEST_TIME: Duration = Duration::from_millis(500);
 
 /// How long the answer to an override waits for the peers' reports.

@@ -43,7 +43,7 @@ struct Sending<'a> {
     bytes: u64,
     /// When the last byte was sent.
     sent_ms: Option<u64>,
-    /// The time from the first byte to the last, if the configuration logs it.
+    /// The time from the first byte to the last, if Envoy knows it.
     upload_ms: Option<u64>,
     /// Whether the service needs more of the body before it can respond.
     is_uploading: bool,

@@ -30,7 +30,7 @@ pub struct ReducedInstance {
     pub is_failing: bool,
     /// Its recent calls since the fault began.
     pub calls: BadCalls,
-    /// About how many those are. If it is 0, as from an agent of 0.2.2, `calls` includes calls from before the fault.
+    /// About how many those are. If it is 0, `calls` includes calls from before the fault.
     #[serde(default)]
     pub fault_calls: u32,
     /// Those of its healthy siblings, if they had any.

@@ -117,8 +117,7 @@ fn latency_includes_the_wait_for_a_connection_but_not_the_upload() {
     for (sent_ms, upload_ms, latency_ms) in [
         ("900", "\t880", Some(70)),
         ("900", "\t0", Some(950)),
-        // The configuration of 0.1.1.
-        ("900", "", Some(50)),
+        ("900", "\t-", Some(50)),
         // The response came before the end of the request.
         ("990", "\t990", None),
         ("-", "\t-", None),
