@@ -176,7 +176,7 @@ fn is_ipv6(text: &str) -> bool {
 }
 
 fn is_bracketed(text: &str) -> bool {
-    text.strip_circumfix('[', ']').is_some_and(|host| {
+    text.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')).is_some_and(|host| {
         let (address, zone) = host.split_once('%').unwrap_or((host, ""));
         address.chars().all(|c| c.is_ascii_hexdigit() || ":.".contains(c)) && is_name(zone, "")
     })
