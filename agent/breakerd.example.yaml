@@ -79,8 +79,8 @@ proxies:
     log: off
 
 # Communication between agents. It starts only if you name an address, a seed,
-# a keyring or a fleet, and never with "gossip: off". Without it, the agent is a
-# complete circuit breaker for this host only.
+# a keyring or a fleet, and "gossip: off" turns it off. Without it, the agent is
+# a complete circuit breaker for this host only.
 gossip:
   # The UDP address to listen on. Default: 127.0.0.1:7373. Any address but
   # loopback requires a keyring. Without one, every local user can join the
