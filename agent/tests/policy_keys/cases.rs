@@ -24,13 +24,13 @@ pub(crate) struct Case {
 pub(crate) const OUTSIDE_THE_CORE: &[(&str, &str)] = &[
     ("instance_weights", "agent/src/driver/tests/instances.rs"),
     ("eject_slow_instances", "agent/src/driver/tests/proxies/weights.rs"),
-    ("fallback", "tests/tests/one_host/wrapped.rs"),
-    ("health_check", "tests/tests/one_host/checks.rs"),
-    ("health_check", "tests/tests/cluster/checks.rs"),
-    ("monitoring.alerts_enabled", "tests/tests/external/prometheus.rs"),
-    ("monitoring.metrics_enabled", "tests/tests/external/prometheus.rs"),
-    ("rate_limit", "tests/tests/cluster/rate_limits.rs"),
-    ("shared", "tests/tests/cluster/namespaces.rs"),
+    ("fallback", "tests/system/one_host/wrapped.rs"),
+    ("health_check", "tests/system/one_host/checks.rs"),
+    ("health_check", "tests/system/cluster/checks.rs"),
+    ("monitoring.alerts_enabled", "tests/system/external/prometheus.rs"),
+    ("monitoring.metrics_enabled", "tests/system/external/prometheus.rs"),
+    ("rate_limit", "tests/system/cluster/rate_limits.rs"),
+    ("shared", "tests/system/cluster/namespaces.rs"),
     ("tune", "agent/src/driver/tests/reload.rs"),
 ];
 

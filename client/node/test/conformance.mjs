@@ -1,4 +1,4 @@
-// The Node client in the conformance suite. tests/tests/external/conformance/application.rs describes the commands.
+// The Node client in the conformance suite. tests/system/external/conformance/application.rs describes the commands.
 
 import { AsyncResource } from "node:async_hooks";
 import { createInterface } from "node:readline";

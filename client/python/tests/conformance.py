@@ -1,4 +1,4 @@
-"""The Python client in the conformance suite. `tests/tests/external/conformance/application.rs` describes the commands."""
+"""The Python client in the conformance suite. `tests/system/external/conformance/application.rs` describes the commands."""
 
 import contextvars
 import functools

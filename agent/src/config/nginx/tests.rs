@@ -1,4 +1,4 @@
-//! Configurations in memory. `tests/tests/external/proxies` runs the results in nginx.
+//! Configurations in memory. `tests/system/external/proxies` runs the results in nginx.
 
 use std::io;
 use std::path::{Path, PathBuf};

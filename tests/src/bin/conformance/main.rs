@@ -1,4 +1,4 @@
-//! The Rust client in the conformance suite. `tests/tests/external/conformance/application.rs` describes the commands.
+//! The Rust client in the conformance suite. `tests/system/external/conformance/application.rs` describes the commands.
 
 #![expect(clippy::print_stdout, reason = "the suite reads the answers")]
 

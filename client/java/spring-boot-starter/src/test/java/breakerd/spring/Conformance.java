@@ -31,7 +31,7 @@ import org.springframework.http.HttpStatus;
 import org.springframework.web.client.HttpClientErrorException;
 import org.springframework.web.client.HttpServerErrorException;
 
-/** The Java client in the conformance suite. tests/tests/external/conformance/application.rs describes the commands. */
+/** The Java client in the conformance suite. tests/system/external/conformance/application.rs describes the commands. */
 public final class Conformance {
   private final FakeBreakerClient fake = new FakeBreakerClient();
   private final List<Thread> held = new ArrayList<>();

@@ -1,0 +1,2 @@
+//! Rates, ratios and upper bounds on real time. They hold only on an idle machine, so `tests/run measurement` runs
+//! them one at a time, outside the gate.
