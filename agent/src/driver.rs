@@ -30,6 +30,7 @@ mod instances;
 mod keys;
 mod limits;
 mod lines;
+mod old_peers;
 mod overrides;
 mod proxies;
 mod publish;
@@ -189,6 +190,7 @@ pub struct Driver {
     keys: Option<Keys>,
     recorder: Recorder,
     awaited_pages: AwaitedPages,
+    old_peers: old_peers::OldPeers,
     copying: Copying,
     drills: Drills,
     weekly_drills: WeeklySchedule,
@@ -313,6 +315,7 @@ impl Driver {
             keys: None,
             recorder: Recorder::new(identity.incarnation, identity.born_ms),
             awaited_pages: AwaitedPages::default(),
+            old_peers: old_peers::OldPeers::default(),
             copying: Copying::default(),
             drills: Drills::default(),
             weekly_drills: WeeklySchedule::default(),

@@ -72,8 +72,13 @@ pub struct Links {
 pub async fn run(doors: Doors, connections_max: usize, links: Links, stop: CancellationToken) {
     let Links { mailbox, happened, config, identity, counters, views } = links;
     let (envoy_log, logged) = mpsc::channel(1);
-    let learning =
-        stop.run_until_cancelled(crate::proxies::envoy::log::listen(logged, mailbox.clone(), Arc::clone(&counters)));
+    let is_envoy_log_unreadable = Arc::default();
+    let learning = stop.run_until_cancelled(crate::proxies::envoy::log::listen(
+        logged,
+        Arc::clone(&is_envoy_log_unreadable),
+        mailbox.clone(),
+        Arc::clone(&counters),
+    ));
     let app = routes::router(ApiContext {
         mailbox,
         happened,
@@ -82,6 +87,7 @@ pub async fn run(doors: Doors, connections_max: usize, links: Links, stop: Cance
         counters: Arc::clone(&counters),
         background: Arc::new(Mutex::new(())),
         envoy_log,
+        is_envoy_log_unreadable,
         views,
     });
     let Doors { socket, address } = doors;

@@ -26,6 +26,7 @@ pub enum Source {
     Limits,
     Gossip,
     Members,
+    OldPeers,
     Fleet,
     Overrides,
     HealthChecks,

@@ -49,6 +49,8 @@ pub struct AgentInfo {
     pub cluster_size: Option<usize>,
     /// By how many seconds its wall clock is ahead of the cluster time. Zero within the tolerance.
     pub clock_skew_s: i64,
+    /// Whether it runs 0.2.5 or an earlier release, which gossip cannot tell apart.
+    pub may_be_too_old: bool,
 }
 
 impl MemberView {

@@ -70,6 +70,7 @@ impl Driver {
         self.check_limits(now);
         self.compare_rate_limits(now);
         self.engine.notices.update(Source::Members, Vec::from_iter(self.engine.members.notice(now)), now);
+        self.check_peer_versions(now);
         self.maintain_fleet(now);
         self.engine.published_at = now;
         self.engine.publish_at = now + PUBLISH_EVERY;
@@ -88,6 +89,7 @@ impl Driver {
             awaits_hosts: members.missing().awaits(members.peers()),
             cluster_size: members.missing().cluster_size(now),
             clock_skew_s: self.clock_skew_s(now),
+            may_be_too_old: false,
         }
     }
 

@@ -28,6 +28,7 @@ mod latency;
 mod ledger;
 mod limits;
 mod lines;
+mod old_peers;
 mod operators;
 mod overload;
 mod overrides;

@@ -102,7 +102,7 @@ impl Driver {
             zone: member.zone.as_deref().map(str::to_owned),
             presence: if member.is_live() { Presence::Live } else { Presence::Silent },
             last_contact: (!member.is_live()).then(|| self.engine.members.last_contact(now, member)),
-            address: member.is_live().then_some(ReportPeer { address: member.address, format: ReportFormat::Tagged }),
+            address: member.is_live().then_some(ReportPeer::at(member.address)),
         };
         let peers = self.engine.members.expected(now);
         Roster { hosts: std::iter::once(myself).chain(peers.map(peer)).collect(), unix_ms: self.clock(now).unix_ms }

@@ -22,6 +22,13 @@ pub struct ReportPeer {
     pub format: ReportFormat,
 }
 
+impl ReportPeer {
+    /// A peer that this agent asks.
+    pub fn at(address: SocketAddr) -> Self {
+        Self { address, format: ReportFormat::Tagged }
+    }
+}
+
 /// The encodings of a report. This agent asks only in the last. It answers in the others too, because 0.2.5 asks in them
 /// until it has read a peer's key `agent`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -1,6 +1,7 @@
 //! The state that request handlers share, with typed queries to the driver.
 
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 
 use axum::body::Bytes;
 use breaker_client::AskError;
@@ -33,6 +34,7 @@ pub(super) struct ApiContext {
     pub(super) background: Arc<Mutex<()>>,
     /// Receives Envoy's log records, with the user that sent them.
     pub(super) envoy_log: mpsc::Sender<(Option<u32>, Bytes)>,
+    pub(super) is_envoy_log_unreadable: Arc<AtomicBool>,
     pub(super) views: Views,
 }
 

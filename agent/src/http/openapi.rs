@@ -126,10 +126,6 @@ pub(super) fn openapi() -> Value {
             operation["parameters"] =
                 json!([{"name": "x-breaker-service", "in": "header", "schema": {"type": "string"}}]);
         }
-        if let Some(parameters) = operation["parameters"].as_array_mut().filter(|_| route.contains("{proxy}")) {
-            parameters
-                .push(json!({"name": "proxy", "in": "path", "required": true, "schema": {"enum": ["envoy", "nginx"]}}));
-        }
         path(route, method, operation);
     }
     let problem = all.subschema_for::<Problem>();
@@ -207,13 +203,8 @@ const OTHER_ROUTES: [(&str, &str, &str); 4] = [
 ];
 
 const PROXY_ROUTES: [(&str, &str, &str, &str); 5] = [
-    (
-        "/v1/proxies/{proxy}/acquire",
-        "get",
-        "proxy_acquire",
-        "Allows a call, or rejects it with 429 (Envoy) or 403 (nginx). Accepts any method.",
-    ),
-    ("/v1/proxies/{proxy}/ask", "get", "proxy_ask", "Like acquire, for a call whose outcome will not be reported."),
+    ("/v1/proxies/envoy/acquire", "get", "proxy_acquire", "Allows a call, or rejects it with 429. Accepts any method."),
+    ("/v1/proxies/envoy/ask", "get", "proxy_ask", "Like acquire, for a call whose outcome will not be reported."),
     ("/v1/proxies/envoy/health", "get", "envoy_health", "Answers 503 while an instance's breaker is open."),
     ("/v1/proxies/envoy/log", "post", "envoy_log", "Receives Envoy's access log."),
     (ENVOY_RUNTIME, "post", "envoy_runtime", "Envoy's runtime discovery. The request is held until the values change."),

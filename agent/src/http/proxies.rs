@@ -1,23 +1,23 @@
-//! The endpoints that proxies query before they forward a call.
+//! The endpoints that Envoy queries before it forwards a call.
 //!
-//! Envoy (`ext_authz`) asks for each call while `envoy_runtime` tells it to. So does an nginx configured with
-//! `auth_request`. The id of a permit travels in a header and returns with the outcome in the proxy's log.
+//! Envoy (`ext_authz`) asks for each call while `envoy_runtime` tells it to. The id of a permit travels in a header and
+//! returns with the outcome in its log.
 //!
-//! A proxy takes a server error for a broken agent: it forwards the call, and stops asking for a while. So a question
-//! that names no service is allowed. A rejection is a 429 for Envoy, and a 403 for nginx, which understands no other.
+//! Envoy takes a server error for a broken agent: it forwards the call, and stops asking for a while. So a question
+//! that names no service is allowed, and a rejection is a 429.
 //!
 //! Envoy also checks each instance's health here, and reports outcomes (`proxies/envoy/log.rs`).
 
 mod envoy_runtime;
 
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use axum::body::Bytes;
-use axum::extract::{Extension, Path, State};
+use axum::extract::{Extension, State};
 use axum::http::header::RETRY_AFTER;
 use axum::http::{HeaderMap, HeaderValue, StatusCode};
 use axum::response::{IntoResponse, Response as Answer};
-use serde::Deserialize;
 
 use super::context::ApiContext;
 use super::problem::Problem;
@@ -28,13 +28,6 @@ use crate::core::proxy::{ProxyId, ProxyKind, ProxyVerdict, Target};
 use crate::mail::ProxyMail;
 
 pub(super) use envoy_runtime::runtime;
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
-#[serde(rename_all = "lowercase")]
-pub(super) enum Proxy {
-    Envoy,
-    Nginx,
-}
 
 /// Whether the proxy's log reports the outcomes of permitted calls.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -47,20 +40,18 @@ enum OutcomeReporting {
 pub(super) async fn acquire(
     State(context): State<ApiContext>,
     Extension(asker): Extension<Asker>,
-    Path(proxy): Path<Proxy>,
     headers: HeaderMap,
 ) -> Result<Answer, Problem> {
-    admit(&context, asker, proxy, &headers, OutcomeReporting::Reported).await
+    admit(&context, asker, &headers, OutcomeReporting::Reported).await
 }
 
 /// Decides on a call whose outcome will not be reported.
 pub(super) async fn ask(
     State(context): State<ApiContext>,
     Extension(asker): Extension<Asker>,
-    Path(proxy): Path<Proxy>,
     headers: HeaderMap,
 ) -> Result<Answer, Problem> {
-    admit(&context, asker, proxy, &headers, OutcomeReporting::Unknown).await
+    admit(&context, asker, &headers, OutcomeReporting::Unknown).await
 }
 
 /// Answers Envoy's health check of an instance. Only its own state and weight count, because its parents reject calls
@@ -71,7 +62,7 @@ pub(super) async fn health(
     Extension(asker): Extension<Asker>,
     headers: HeaderMap,
 ) -> Result<&'static str, Problem> {
-    let proxy = Proxy::Envoy.run_by(asker)?;
+    let proxy = envoy_of(asker)?;
     let named = named(&headers);
     let (service, instance) = named.rsplit_once('/').map_or((&*named, None), |(service, last)| (service, Some(last)));
     let Some(service) = ServiceName::fitted(service) else { return Ok(HEALTHY) };
@@ -102,19 +93,22 @@ pub(super) async fn log(
 async fn admit(
     context: &ApiContext,
     asker: Asker,
-    proxy: Proxy,
     headers: &HeaderMap,
     outcomes: OutcomeReporting,
 ) -> Result<Answer, Problem> {
-    let id = proxy.run_by(asker)?;
+    let id = envoy_of(asker)?;
     // Envoy asks for routes without a cluster too.
     let Some(service) = ServiceName::fitted(&named(headers)).filter(|service| service.as_str() != "-") else {
-        return Ok(proxy.allows(None));
+        return Ok(allowed(None));
     };
     let is_logged = outcomes == OutcomeReporting::Reported;
+    // Its probes would never be reported, and would keep a healthy service open.
+    if is_logged && context.is_envoy_log_unreadable.load(Ordering::Relaxed) {
+        return Ok(allowed(None));
+    }
     match context.driver().ask(id, |answer| ProxyMail::Admit { service, is_logged, answer }).await {
-        Ok(ProxyVerdict::Allowed { permit }) => Ok(proxy.allows(permit)),
-        Ok(ProxyVerdict::Rejected { retry_after }) => Ok(proxy.rejects(retry_after)),
+        Ok(ProxyVerdict::Allowed { permit }) => Ok(allowed(permit)),
+        Ok(ProxyVerdict::Rejected { retry_after }) => Ok(rejected(retry_after)),
         Err(_stopped) => Err(Problem::busy()),
     }
 }
@@ -129,43 +123,29 @@ fn unserved(detail: &str) -> Problem {
     Problem::new(StatusCode::SERVICE_UNAVAILABLE, "unserved", detail)
 }
 
-impl Proxy {
-    fn kind(self) -> ProxyKind {
-        match self {
-            Self::Envoy => ProxyKind::Envoy,
-            Self::Nginx => ProxyKind::Nginx,
-        }
+/// Identifies the Envoy that asks. A permit requires write access, so it must ask on the Unix socket.
+fn envoy_of(asker: Asker) -> Result<ProxyId, Problem> {
+    match asker.uid {
+        None => Err(unserved("proxies must connect to the agent's Unix socket, not over TCP")),
+        uid => Ok(ProxyId { kind: ProxyKind::Envoy, uid }),
     }
+}
 
-    /// Identifies the proxy. A permit requires write access, so it must ask on the Unix socket.
-    fn run_by(self, asker: Asker) -> Result<ProxyId, Problem> {
-        match asker.uid {
-            None => Err(unserved("proxies must connect to the agent's Unix socket, not over TCP")),
-            uid => Ok(ProxyId { kind: self.kind(), uid }),
-        }
+fn allowed(permit: Option<u64>) -> Answer {
+    match permit {
+        Some(permit) => [(PERMIT, HeaderValue::from(permit))].into_response(),
+        // A permit header forged by the caller must not reach Envoy's log.
+        None => [(FORGET, PERMIT)].into_response(),
     }
+}
 
-    fn allows(self, permit: Option<u64>) -> Answer {
-        match permit {
-            Some(permit) => [(PERMIT, HeaderValue::from(permit))].into_response(),
-            // A permit header forged by the caller must not reach Envoy's log.
-            None if self == Self::Envoy => [(FORGET, PERMIT)].into_response(),
-            None => StatusCode::OK.into_response(),
-        }
-    }
-
-    /// Builds a rejection. It reveals nothing about the service, because the caller may be untrusted.
-    fn rejects(self, retry_after: Option<Duration>) -> Answer {
-        let status = match self {
-            Self::Envoy => StatusCode::TOO_MANY_REQUESTS,
-            Self::Nginx => StatusCode::FORBIDDEN,
-        };
-        let after = retry_after.unwrap_or_default().as_secs_f64().ceil().max(RETRY_MIN);
-        let mut answer =
-            Problem::new(status, "refused", "the service is temporarily unavailable; retry later").into_response();
-        answer.headers_mut().insert(RETRY_AFTER, HeaderValue::from(after as u64));
-        answer
-    }
+/// Builds a rejection. It reveals nothing about the service, because the caller may be untrusted.
+fn rejected(retry_after: Option<Duration>) -> Answer {
+    let after = retry_after.unwrap_or_default().as_secs_f64().ceil().max(RETRY_MIN);
+    let detail = "the service is temporarily unavailable; retry later";
+    let mut answer = Problem::new(StatusCode::TOO_MANY_REQUESTS, "refused", detail).into_response();
+    answer.headers_mut().insert(RETRY_AFTER, HeaderValue::from(after as u64));
+    answer
 }
 
 const HEALTHY: &str = "ok\n";

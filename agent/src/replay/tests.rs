@@ -377,8 +377,7 @@ fn any_step() -> impl Strategy<Value = String> {
 proptest! {
     /// Whatever the numbers: nothing panics, and the same trace with the same seed ends in the same state.
     #[test]
-    #[ignore = "needs much computation"]
-    fn lengthy_any_trace_is_played_the_same_way_twice(
+    fn any_trace_is_played_the_same_way_twice(
         steps in prop::collection::vec(any_step(), 0..60),
         seed in any::<u64>(),
     ) {

@@ -205,8 +205,7 @@ proptest! {
 
     /// However parts are mixed up and repeated, each message arrives once and as it was.
     #[test]
-    #[ignore = "needs much computation"]
-    fn lengthy_messages_arrive_once_through_reordering_and_duplication(
+    fn messages_arrive_once_through_reordering_and_duplication(
         lens in prop::collection::vec(0..=MESSAGE_MAX, 1..4),
         shuffle in any::<u64>(),
     ) {
@@ -225,8 +224,7 @@ proptest! {
 
     /// A lost part loses its message, is counted when it is given up, and hurts no other message.
     #[test]
-    #[ignore = "needs much computation"]
-    fn lengthy_a_lost_part_loses_its_message_only(lost in any::<prop::sample::Index>(), shuffle in any::<u64>()) {
+    fn a_lost_part_loses_its_message_only(lost in any::<prop::sample::Index>(), shuffle in any::<u64>()) {
         let [mut a, mut b] = End::met(Some(&key(1)));
         let mut broken = a.seal_to(b.address, &[1; 60_000]);
         broken.remove(lost.index(broken.len()));

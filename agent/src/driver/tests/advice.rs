@@ -79,8 +79,7 @@ fn outage(share: f64, seconds: u64, seed: u64) -> Vec<(u64, bool)> {
 }
 
 #[test]
-#[ignore = "needs many seconds"]
-fn lengthy_an_outage_keeps_its_failure_rate_and_its_length() {
+fn an_outage_keeps_its_failure_rate_and_its_length() {
     for (policy, share) in [("{}", 0.2), ("{}", 0.5), ("{}", 0.8), ("{}", 1.0), ("{enforce: 0%}", 0.5)] {
         let calls = outage(share, 45, 1);
         let known = remembered(Fixture::with(&format!("circuit_breaker: {policy}")), &calls).unwrap();
@@ -143,8 +142,7 @@ fn thin_records_give_no_advice() {
 }
 
 #[test]
-#[ignore = "needs many seconds"]
-fn lengthy_a_cluster_s_incident_gives_advice_only_if_one_host_reproduces_it() {
+fn a_cluster_s_incident_gives_advice_only_if_one_host_reproduces_it() {
     let mut fixture = Fixture::new();
     play(&mut fixture, &outage(1.0, 20, 1));
     let mut history = fixture.history();

@@ -159,8 +159,7 @@ fn root_behind_a_cycle_is_named() {
 }
 
 #[test]
-#[ignore = "needs much computation"]
-fn lengthy_recovery_does_not_move_the_blame_up_the_chain() {
+fn recovery_does_not_move_the_blame_up_the_chain() {
     let mut system = System::new("wa ab bc");
     system.fail("c", Fault::Unreachable, 20);
     system.faults.clear();

@@ -10,7 +10,7 @@ use crate::core::cluster::peers::Channel;
 use crate::core::digest::{FailureDigest, PeerReport};
 use crate::core::name::HostId;
 use crate::core::outage::IncidentsOf;
-use crate::history::host_report::{ReportFormat, ReportPeer};
+use crate::history::host_report::ReportPeer;
 use crate::history::incidents::merge_hosts;
 use crate::mail::{GossipNews, Roster, RosterHost, ViewMail};
 use crate::runner::Runner;
@@ -134,7 +134,7 @@ fn roster_of_two() -> Roster {
         presence,
         address,
     };
-    let peer = ReportPeer { address: ([127, 0, 0, 1], 1).into(), format: ReportFormat::Tagged };
+    let peer = ReportPeer::at(([127, 0, 0, 1], 1).into());
     Roster { hosts: vec![host("a", Presence::Myself, None), host("b", Presence::Live, Some(peer))], unix_ms: 0 }
 }
 

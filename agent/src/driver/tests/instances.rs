@@ -276,8 +276,7 @@ fn weights_stay_equal_in_shadow_mode_when_turned_off_and_under_disable() {
 }
 
 #[test]
-#[ignore = "needs much computation"]
-fn lengthy_instances_are_limited_expire_and_take_no_service_slot() {
+fn instances_are_limited_expire_and_take_no_service_slot() {
     let mut fixture = Fixture::new();
     let client = fixture.connect(Some(USER));
     (0..=SIBLINGS_MAX).for_each(|pod| fixture.chosen(&client, &format!("pod-{pod}"), "success", 1));

@@ -114,8 +114,7 @@ fn force_close_ends_a_breakers_rejections() {
 }
 
 #[test]
-#[ignore = "needs many seconds"]
-fn lengthy_an_override_beyond_the_limit_fails_as_busy() {
+fn an_override_beyond_the_limit_fails_as_busy() {
     let mut fixture = Fixture::new();
     let mut root = fixture.connect(Some(0));
     fill(&mut fixture, &mut root);

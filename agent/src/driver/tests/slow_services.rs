@@ -45,8 +45,7 @@ fn small_drift_is_no_incident_but_a_slowdown_is() {
 }
 
 #[test]
-#[ignore = "needs much computation"]
-fn lengthy_long_calls_at_the_end_of_a_burst_are_no_incident() {
+fn long_calls_at_the_end_of_a_burst_are_no_incident() {
     for seed in 0..8 {
         let mut rng = StdRng::seed_from_u64(seed);
         let latency =

@@ -49,8 +49,7 @@ async fn restarts_of_500_hosts_leave_gossip_and_the_state_of_running_peers_intac
 }
 
 #[tokio::test(start_paused = true)]
-#[ignore = "needs much computation"]
-async fn lengthy_more_running_hosts_than_fit_raise_a_notice_while_it_lasts() {
+async fn more_running_hosts_than_fit_raise_a_notice_while_it_lasts() {
     let fabric = Fabric::default();
     let mut a = Agent::start(&fabric, "a", 1, Some(key(1)));
     let insider = Insider::new(&fabric, key(1));

@@ -14,7 +14,8 @@ pub(crate) struct WireAgent {
     full_name: Option<String>,
     overrides: u64,
     /// Bit 0: drills are allowed; bit 1: the last save failed; bit 2: it is a gateway; bit 3: always set, or 0.2.5 would
-    /// send no tagged reports. Bit 5: it awaits hosts; bit 6: it misses no hosts; bit 7: it misses some. Others are ignored.
+    /// send no tagged reports. Bit 4: it is newer than 0.2.5; bit 5: it awaits hosts; bit 6: it misses no hosts; bit 7: it
+    /// misses some.
     flags: u8,
     clock_skew_s: i64,
 }
@@ -28,6 +29,7 @@ impl WireAgent {
                 | u8::from(info.is_unsaved) << 1
                 | u8::from(info.is_gateway) << 2
                 | 1 << 3
+                | u8::from(!info.may_be_too_old) << 4
                 | u8::from(info.awaits_hosts) << 5
                 | if info.misses_hosts { 128 } else { 64 },
             clock_skew_s: info.clock_skew_s,
@@ -50,6 +52,7 @@ impl WireAgent {
             misses_hosts: flags & 128 != 0,
             cluster_size: None,
             clock_skew_s,
+            may_be_too_old: flags & 16 == 0,
         })
     }
 }

@@ -15,7 +15,7 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep, timeout};
 
-use super::Proxy;
+use super::envoy_of;
 use crate::core::proxy::ProxyId;
 use crate::http::context::ApiContext;
 use crate::http::problem::Problem;
@@ -32,7 +32,7 @@ pub(in crate::http) async fn runtime(
     Extension(asker): Extension<Asker>,
     request: Bytes,
 ) -> Result<Json<Value>, Problem> {
-    let proxy = Proxy::Envoy.run_by(asker)?;
+    let proxy = envoy_of(asker)?;
     let DiscoveryRequest { version_info } =
         serde_json::from_slice(&request).map_err(|error| Problem::invalid(error.to_string()))?;
     drop(request);

@@ -14,6 +14,7 @@
 
 use std::str::FromStr;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use axum::body::Bytes;
@@ -65,14 +66,16 @@ struct Record<'a> {
     timing: Timing,
 }
 
-/// Forwards Envoy's log records to the driver, as calls of the user that sent them.
+/// Forwards Envoy's log records to the driver, as calls of the user that sent them. `is_unreadable` is set while
+/// lines have arrived, but none in the documented format.
 pub(crate) async fn listen(
     mut records: mpsc::Receiver<(Option<u32>, Bytes)>,
+    is_unreadable: Arc<AtomicBool>,
     mailbox: mpsc::Sender<Mail>,
     counters: Arc<Counters>,
 ) {
     let mut log = ProxyLog::new(ProxyKind::Envoy, mailbox, counters);
-    let mut lines = LineReader::default();
+    let (mut lines, mut has_read) = (LineReader::default(), false);
     loop {
         tokio::select! {
             biased;
@@ -80,7 +83,10 @@ pub(crate) async fn listen(
             some = records.recv() => {
                 let Some((uid, some)) = some else { return };
                 for text in otlp::bodies(&some) {
-                    log.take(uid, text, lines.read(text)).await;
+                    let entries = lines.read(text);
+                    has_read |= entries.is_some();
+                    is_unreadable.store(!has_read, Ordering::Relaxed);
+                    log.take(uid, text, entries).await;
                 }
                 // Decisions go first.
                 yield_now().await;

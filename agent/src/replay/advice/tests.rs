@@ -67,8 +67,7 @@ fn one_call_more_or_less_in_an_outage_changes_the_cost_little() {
 }
 
 #[test]
-#[ignore = "needs much computation"]
-fn lengthy_timeouts_that_outlast_the_permit_lease_trip_the_breaker() {
+fn timeouts_that_outlast_the_permit_lease_trip_the_breaker() {
     let (_, verdict) = played("{}", &trouble(30..240, (504, 60_000)));
     assert!(verdict.trips == 1 && verdict.spared > 1_000, "{verdict:?}");
 }
@@ -93,8 +92,7 @@ fn a_saving_must_be_large_and_certain() {
 
 /// A wait of 20 s with equal jitter lasts 15 s on average, so that about 150 calls are lost after each trip.
 #[test]
-#[ignore = "needs much computation"]
-fn lengthy_every_trip_is_averaged_over_jitter() {
+fn every_trip_is_averaged_over_jitter() {
     let calls = log(|number| if (300..310).contains(&(number % 1_200)) { DOWN } else { (200, 20) });
     let (_, jittered) = played("{recovery_timeout: 20s, ramp: off}", &calls);
     assert_eq!((jittered.trips, jittered.false_trips), (2, 2));
@@ -154,16 +152,14 @@ fn throttled_and_slow_calls_are_bad_as_the_policy_defines_them() {
 }
 
 #[test]
-#[ignore = "needs much computation"]
-fn lengthy_a_caller_who_waited_long_is_a_timeout() {
+fn a_caller_who_waited_long_is_a_timeout() {
     let (bad, verdict) = played("{}", &trouble(30..90, (499, 5_000)));
     assert_eq!(bad, BadCalls { abandoned: 600, ..BadCalls::default() });
     assert!(verdict.spared > 400 && (verdict.trips, verdict.false_trips) == (1, 0), "{verdict:?}");
 }
 
 #[test]
-#[ignore = "needs much computation"]
-fn lengthy_a_caller_who_left_early_is_neither_failed_nor_lost() {
+fn a_caller_who_left_early_is_neither_failed_nor_lost() {
     let calls = log(|number| match number {
         0..300 => (200, 20),
         300..310 => DOWN,

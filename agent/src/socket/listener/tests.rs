@@ -336,13 +336,17 @@ async fn a_private_directory_that_is_not_ours_alone_is_refused() {
 }
 
 #[tokio::test]
-#[ignore = "needs root"]
-async fn as_root_a_private_directory_of_another_user_is_refused() {
+async fn a_private_directory_of_another_user_is_refused() {
     let scratch = Scratch::new();
-    let location = scratch.location_within("private", Directory::Private);
-    let directory = location.path.parent().unwrap();
-    fs::create_dir(directory).unwrap();
-    std::os::unix::fs::chown(directory, Some(12_345), None).expect("this test needs root");
+    let mut location = scratch.location_within("private", Directory::Private);
+    // Only root can give a directory away, and every other user finds one of root's.
+    if own_uid() == 0 {
+        let directory = location.path.parent().unwrap();
+        fs::create_dir(directory).unwrap();
+        std::os::unix::fs::chown(directory, Some(12_345), None).unwrap();
+    } else {
+        location.path = "/dev/agent.sock".into();
+    }
     let refusal = UnixSocket::bind(&location, OWN).unwrap_err();
     assert!(matches!(refusal, BindError::DirectoryNotOurs { .. }), "{refusal}");
     assert!(refusal.to_string().contains("belongs to another user"), "{refusal}");

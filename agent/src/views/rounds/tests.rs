@@ -10,7 +10,7 @@ use tokio::time::interval;
 
 use super::*;
 use crate::core::name::HostId;
-use crate::history::host_report::{Cursor, HostFacts, ReportFormat, ReportPage, ReportPeer};
+use crate::history::host_report::{Cursor, HostFacts, ReportPage, ReportPeer};
 use crate::mail::{Mail, RosterHost, ViewMail};
 
 #[derive(Default)]
@@ -26,7 +26,7 @@ fn roster(peers: u16) -> Roster {
         node: format!("h{port}"),
         zone: None,
         presence: Presence::Live,
-        address: Some(ReportPeer { address: SocketAddr::from(([127, 0, 0, 1], port)), format: ReportFormat::Tagged }),
+        address: Some(ReportPeer::at(SocketAddr::from(([127, 0, 0, 1], port)))),
     };
     Roster { hosts: (1..=peers).map(peer).collect(), unix_ms: 0 }
 }

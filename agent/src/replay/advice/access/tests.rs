@@ -293,8 +293,7 @@ fn json_may_use_the_usual_keys() {
 
 proptest! {
     #[test]
-    #[ignore = "needs much computation"]
-    fn lengthy_no_text_panics(text in r#"(\[[0-9TZ:./+a-zA-Z -]{0,30}\]|[$%"'\\{}\[\]/ ,=]|\$msec |\$status|[0-9.-]{1,5}|\PC){0,30}"#) {
+    fn no_text_panics(text in r#"(\[[0-9TZ:./+a-zA-Z -]{0,30}\]|[$%"'\\{}\[\]/ ,=]|\$msec |\$status|[0-9.-]{1,5}|\PC){0,30}"#) {
         drop(Access::read(text.as_bytes()));
         drop(Access::read(format!("{COMBINED} {text}").as_bytes()));
         drop(AccessFormat::parse(&text).map(|format| read_as(&format, &text)));
