@@ -29,7 +29,7 @@ def run_all(program: str, runs: list[Run]) -> dict[Run, Result]:
 
 def main() -> str | None:
     """Returns the problems, if there are any."""
-    parser = argparse.ArgumentParser(prog="tests/simulations", usage="%(prog)s [gate | release | mutants | SCENARIO]")
+    parser = argparse.ArgumentParser(prog="tests/run simulations --", usage="%(prog)s [SCENARIO]")
     parser.add_argument("program", help=argparse.SUPPRESS)
     parser.add_argument("selection", nargs="?", default="all", help="a tier or a scenario; by default, all runs")
     options = parser.parse_args()
