@@ -43,6 +43,7 @@ export async function startSite(context, { protocol = "http", pods = 1, pool, gu
   site.pool = guardAgent(site.agent.client, plainAgent(context, site.url, pool), options);
   site.request = (path = "", more) =>
     (protocol === "http" ? http : https).request(`${site.url}/${path}`, { agent: site.pool, ...more });
+  site.queued = () => Object.values(site.pool.requests).flat();
   site.get = (path = "", more) => CLIENTS.axios(`${site.url}/${path}`, site.pool, { validateStatus: null, ...more });
   return site;
 }

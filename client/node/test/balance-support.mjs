@@ -1,17 +1,23 @@
 // A name whose addresses are servers on loopback, and a balancing fetch for it.
 
-import { execFileSync } from "node:child_process";
+import { execFile, execFileSync } from "node:child_process";
 import dns from "node:dns";
 import { once } from "node:events";
+import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import http from "node:http";
 import http2 from "node:http2";
 import https from "node:https";
 import net from "node:net";
-import { performance } from "node:perf_hooks";
+import { tmpdir } from "node:os";
+import { promisify } from "node:util";
 
 import { guardFetch } from "breakerd";
 
 import { startAgent } from "./support.mjs";
+import { DEADLINE_MS, HOUR_MS } from "./until.mjs";
+
+// Otherwise Node leaves an address for the next if this process pauses while it connects.
+net.setDefaultAutoSelectFamilyAttemptTimeout(HOUR_MS);
 
 // Node's own dispatcher must exist first, or the package installs its own.
 void Response;
@@ -104,8 +110,20 @@ export function setGlobal(context, dispatcher) {
   context.after(() => Object.assign(globalThis, before));
 }
 
-export function stopClock(context) {
-  let now = Math.ceil(performance.now());
-  context.mock.method(performance, "now", () => now);
-  return (ms) => (now += ms);
+/** Runs a process that makes one balanced request over TLS, between two pieces of code. It must exit with success. */
+export async function requestInChild(context, { before = "", after = "" }) {
+  const site = await startPods(context, "https", 2);
+  const folder = mkdtempSync(`${tmpdir()}/breakerd-`);
+  context.after(() => rmSync(folder, { recursive: true }));
+  writeFileSync(`${folder}/ca.pem`, PEM);
+  const program = `
+    ${before};
+    const { FakeClient, guardFetch } = require("breakerd");
+    dns.lookup = (name, options, done) => done(null, [1, 2].map((last) => ({ address: "127.0.0." + last, family: 4 })));
+    const pem = fs.readFileSync(process.env.NODE_EXTRA_CA_CERTS);
+    guardFetch(new FakeClient(), { fetch, balance: { tls: { cert: pem, key: pem } } })("${site.url}")
+      .then((response) => response.text())
+      .then(() => { ${after} });`;
+  const [env, cwd] = [{ NODE_EXTRA_CA_CERTS: `${folder}/ca.pem` }, new URL(".", import.meta.url)];
+  await promisify(execFile)(process.execPath, ["-e", program], { env, cwd, timeout: DEADLINE_MS });
 }

@@ -1,20 +1,16 @@
 // Servers for the tests, and a scripted agent that shows what the real client sends.
 
-import assert from "node:assert/strict";
 import { once } from "node:events";
 import { mkdtempSync, rmSync } from "node:fs";
 import http from "node:http";
 import net from "node:net";
 import { tmpdir } from "node:os";
 import { createInterface } from "node:readline";
-import { setTimeout as sleep } from "node:timers/promises";
 
 import { Client } from "breakerd";
 
-export async function until(condition) {
-  for (const deadline = Date.now() + 20_000; !(await condition()); await sleep(2))
-    assert.ok(Date.now() < deadline, `timed out: ${condition}`);
-}
+import timers from "../dist/base/timers.js";
+import { HOUR_MS, until } from "./until.mjs";
 
 /** Returns what a caller sees of a call. */
 export async function settled(call) {
@@ -34,13 +30,14 @@ export async function serve(context, handler) {
     response.on("close", () => state.open--);
     handler(request, response);
   });
+  server.keepAliveTimeout = HOUR_MS;
   context.after(() => server.close().closeAllConnections());
   await once(server.listen(0, "127.0.0.1"), "listening");
   return Object.assign(state, { url: `http://127.0.0.1:${server.address().port}` });
 }
 
 /** The ways in which a closed breaker allows a call. */
-export const MODES = { "by a decision": {}, "by a permit with a timeout": { permits: "required", timeoutMs: 60_000 } };
+export const MODES = { "by a decision": {}, "by a permit with a timeout": { permits: "required", timeoutMs: HOUR_MS } };
 
 /** Starts an agent that allows all calls to `pay`, and a client that has its decision. */
 export async function startAgent(
@@ -74,7 +71,9 @@ export async function startAgent(
     await once(socket, "data");
     socket.write(Buffer.from(`BRKD\x02\x80\0\0${heartbeat}\n`, "latin1"));
     send = (line) => socket.writable && socket.write(`${line}\n`);
-    setInterval(send, 250, heartbeat).unref();
+    // Heartbeats follow the library's clock, which may be stopped.
+    const beats = timers.setInterval(send, 250, heartbeat).unref();
+    socket.on("close", () => timers.clearInterval(beats));
     const lines = createInterface({ input: socket }).on("error", () => socket.destroy());
     lines.on("line", (line) => {
       received.push(line);
@@ -85,7 +84,7 @@ export async function startAgent(
   if (!isAway) await listen();
   const client = new Client({
     socket: `${folder}/agent`,
-    deadlineMs: 20_000,
+    deadlineMs: HOUR_MS,
     localBreaker,
     workers,
     waitMs,
@@ -117,13 +116,13 @@ export async function startAgent(
       return client.flush();
     },
     /** Waits for this many reports, and until no call is left. Returns the new reports. */
-    async reports(count = 1) {
-      await until(async () => (await agent.inFlight()) === 0 && reports.length >= count);
+    async reports(count = 1, wait = until) {
+      await wait(async () => (await agent.inFlight()) === 0 && reports.length >= count);
       return reports.splice(0);
     },
-    results: async (count) => (await agent.reports(count)).map(({ result }) => result).join(),
+    results: async (count, wait) => (await agent.reports(count, wait)).map(({ result }) => result).join(),
   };
-  if (!isAway) await agent.pay.guard(() => {}).then(agent.reports);
+  if (!isAway) await agent.pay.guard(() => {}).then(() => agent.reports());
   return agent;
 }
 

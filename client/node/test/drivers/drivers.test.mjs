@@ -10,7 +10,7 @@ import pg from "pg";
 import { createClient } from "redis";
 
 import { FakeClient } from "../../dist/index.js";
-import { until } from "../support.mjs";
+import { until } from "../until.mjs";
 
 assert.ok(process.env.PGPORT && process.env.REDIS_PORT, "run this test under tests/with-databases");
 const redisAddress = { host: "127.0.0.1", port: Number(process.env.REDIS_PORT) };

@@ -7,6 +7,8 @@ import { test } from "node:test";
 import { FakeClient, guardFetch } from "breakerd";
 import pRetry from "p-retry";
 
+import { elapse, pass } from "../clock.mjs";
+
 const DOWN = Object.assign(new Error("down"), { code: "ECONNREFUSED" });
 
 function caching(context, limits) {
@@ -88,12 +90,10 @@ test("only string keys are cached, and any other key causes one warning", async 
   const call = async (key, value) =>
     (await fake.service("pay").guardWithPolicy(key, () => value, { fallback: () => "unavailable" })).value;
   const invalid = [0, 7, 7n, true, 1.5, NaN, undefined, {}];
-  let now = performance.now();
-  context.mock.method(performance, "now", () => now);
   await call("7", "text");
   for (const key of invalid) {
     assert.equal(await call(key, "profile"), "profile");
-    now += 61_000;
+    pass(61_000);
   }
   fake.openBreaker("pay");
   for (const key of invalid) assert.equal(await call(key, "product"), "unavailable");
@@ -168,5 +168,7 @@ test("retries follow classify, the deadline and the signal", async () => {
   assert.equal(await attempts(DOWN), 3);
   assert.equal(await attempts(DOWN, { classify: () => ({ result: "ignored" }) }), 1);
   assert.equal(await attempts(busy, {}, { deadline: Date.now() + 8000 }), 1);
-  assert.equal(await attempts(busy, {}, { signal: AbortSignal.timeout(20) }), 1);
+  const caller = new AbortController();
+  void elapse(20).then(() => caller.abort());
+  assert.equal(await attempts(busy, {}, { signal: caller.signal }), 1);
 });

@@ -6,7 +6,7 @@ import { test } from "node:test";
 
 import { Client, FakeClient, outcomeOfError, outcomeOfStatus, RejectedError } from "breakerd";
 
-import { startAgent } from "../support.mjs";
+import { elapse } from "../clock.mjs";
 
 const table = JSON.parse(readFileSync(new URL("../../../../tests/data/outcomes.json", import.meta.url)));
 const error = (fields) => Object.assign(new Error("failed"), fields);
@@ -75,14 +75,6 @@ test("concurrent inner calls count each", async () => {
   assert.equal(results(fake).length, 3);
 });
 
-test("unsent outcomes are bounded", async () => {
-  const client = new Client({ socket: "/nonexistent/agent.sock", logger: { warn() {} } });
-  for (let made = 0; made < 20_000; made++) await client.service("pay").guard(() => ({ status: 500, headers: {} }));
-  assert.equal(client.counters.unguarded, 20_000);
-  assert.ok(client.counters.outcomesLost >= 20_000 - 16_384);
-  await client.close();
-});
-
 test("require and import give the same classes", () => {
   assert.equal(createRequire(import.meta.url)("breakerd").Client, Client);
 });
@@ -103,9 +95,39 @@ test("a rejection that aborts its siblings is no call", async () => {
   assert.deepEqual(results(fake), []);
 });
 
-test("an inner guard shares the permit of a busy service", async (context) => {
-  const agent = await startAgent(context);
-  for (let made = 0; made < 2000; made++) await agent.pay.guard(() => {});
-  await agent.pay.guard(() => Promise.resolve().then(() => agent.pay.guard(() => {})));
-  assert.equal((await agent.reports(2001)).length, 2001);
+test("a function's own deadline is a timeout, and an early abort is not", async () => {
+  const fake = new FakeClient();
+  const call = (work) => fake.service("pay").guard(work, { fallback: () => "later" });
+  const abort = () => Promise.reject(AbortSignal.abort().reason);
+  await call(() => {});
+  await assert.rejects(call(abort), { name: "AbortError" });
+  assert.equal(await call(() => elapse(500).then(abort)), "later");
+  assert.equal(
+    fake
+      .outcomes("pay")
+      .map(({ result }) => result)
+      .join(),
+    "success,abandoned,timeout",
+  );
+});
+
+test("the fake rejects the names that the agent rejects", () => {
+  const fake = new FakeClient();
+  for (const name of [
+    "",
+    "GET /users",
+    "/api",
+    "http://a",
+    "a/b/c/d/e",
+    "a*",
+    "ö".repeat(101),
+    "a\u200db",
+    "a\n",
+    "\ufdd0",
+  ]) {
+    assert.throws(() => fake.service(name), RangeError, name);
+    assert.throws(() => fake.openBreaker(name), RangeError, name);
+  }
+  for (const name of ["a/b/c/[::1]:80", "outbound|80||pay", "ö".repeat(100), "\u2764\ufe0f", "\u06cc\u200c\u062e"])
+    assert.equal(fake.service(name).name, name);
 });

@@ -7,8 +7,9 @@ import axios from "axios";
 import { guardFetch, rejectionOf } from "breakerd";
 
 import { startSite } from "../agent-support.mjs";
-import { startPods, stopClock } from "../balance-support.mjs";
-import { until } from "../support.mjs";
+import { startPods } from "../balance-support.mjs";
+import { pass } from "../clock.mjs";
+import { until, withTimeout } from "../until.mjs";
 
 /** A connection is free one turn after its response. */
 async function repeat(times, call) {
@@ -19,15 +20,14 @@ async function repeat(times, call) {
 
 for (const protocol of ["http", "https"]) {
   const check = (name, options, body) =>
-    test(`${protocol}: ${name}`, async (context) => body(await startSite(context, { protocol, ...options }), context));
+    test(`${protocol}: ${name}`, async (context) => body(await startSite(context, { protocol, ...options })));
 
-  check("a 5xx or 429 retires its connection, within the budget", {}, async (site, context) => {
-    const advance = stopClock(context);
+  check("a 5xx or 429 retires its connection, within the budget", {}, async (site) => {
     await repeat(3, () => site.get(404));
     assert.equal(site.sockets.length, 1);
     assert.equal(await repeat(20, () => site.get(500)), "0".repeat(20));
     assert.equal(site.sockets.length, 11);
-    advance(1000);
+    pass(1000);
     await repeat(10, () => site.get(429));
     assert.deepEqual([site.sockets.length, await site.chosen()], [14, []]);
   });
@@ -43,40 +43,30 @@ for (const protocol of ["http", "https"]) {
     assert.deepEqual([bad === next, next === last], [false, true]);
   });
 
-  check(
-    "old connections are retired, but not under a call",
-    { pool: { maxTotalSockets: 3 } },
-    async (site, context) => {
-      const advance = stopClock(context);
-      const answer = site.handle;
-      let held;
-      site.handle = (request, response, pod) =>
-        request.url === "/held" ? (held = response) : answer(request, response, pod);
-      const call = site.get("held");
-      await until(() => held);
-      await repeat(1, () => Promise.all([site.get(), site.get()]));
-      advance(70_001);
-      assert.equal(await site.get(), "0");
-      held.end("whole");
-      assert.deepEqual([await call, site.sockets.length], ["whole", 4]);
-      await until(() => site.open() === 1);
-    },
-  );
+  check("old connections are retired, but not under a call", { pool: { maxTotalSockets: 3 } }, async (site) => {
+    const answer = site.handle;
+    let held;
+    site.handle = (request, response, pod) =>
+      request.url === "/held" ? (held = response) : answer(request, response, pod);
+    const call = site.get("held");
+    await until(() => held);
+    await repeat(1, () => Promise.all([site.get(), site.get()]));
+    pass(70_001);
+    assert.equal(await site.get(), "0");
+    held.end("whole");
+    assert.deepEqual([await call, site.sockets.length], ["whole", 4]);
+    await until(() => site.open() === 1);
+  });
 
-  check(
-    "connections follow the weights, and calls are reported for their address",
-    { pods: 3 },
-    async (site, context) => {
-      const advance = stopClock(context);
-      await site.weigh([0, 1, 0]);
-      assert.equal(await repeat(2, () => site.get()), "11");
-      await site.weigh([0, 0, 1]);
-      advance(101);
-      assert.equal(await site.get(500), "2");
-      assert.deepEqual(await site.chosen(), ["127.0.0.2 success", "127.0.0.2 success", "127.0.0.3 failure"]);
-      assert.equal(await site.agent.results(3), "success,success,failure");
-    },
-  );
+  check("connections follow the weights, and calls are reported for their address", { pods: 3 }, async (site) => {
+    await site.weigh([0, 1, 0]);
+    assert.equal(await repeat(2, () => site.get()), "11");
+    await site.weigh([0, 0, 1]);
+    pass(101);
+    assert.equal(await site.get(500), "2");
+    assert.deepEqual(await site.chosen(), ["127.0.0.2 success", "127.0.0.2 success", "127.0.0.3 failure"]);
+    assert.equal(await site.agent.results(3), "success,success,failure");
+  });
 
   check("an address that refuses is reported and skipped", { pods: 2 }, async (site) => {
     await site.weigh([0, 1]);
@@ -88,7 +78,7 @@ for (const protocol of ["http", "https"]) {
   check("a frozen address gets its timeout", { pods: 2 }, async (site) => {
     await site.weigh([0, 1]);
     site.pods[1].isFrozen = true;
-    await assert.rejects(site.get("", { timeout: 300 }));
+    await assert.rejects(withTimeout((timeout) => site.get("", { timeout }), site.open));
     assert.deepEqual(await site.chosen(), ["127.0.0.2 timeout"]);
   });
 

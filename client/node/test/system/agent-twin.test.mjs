@@ -8,13 +8,14 @@ import net from "node:net";
 import { Readable } from "node:stream";
 import { text } from "node:stream/consumers";
 import { test } from "node:test";
-import { setTimeout as sleep } from "node:timers/promises";
 
 import { guardAgent } from "breakerd";
 
 import { CLIENTS, plainAgent } from "../agent-support.mjs";
 import { startPods } from "../balance-support.mjs";
-import { MODES, until } from "../support.mjs";
+import { pass } from "../clock.mjs";
+import { MODES } from "../support.mjs";
+import { until, withTimeout } from "../until.mjs";
 
 const LARGE = "x".repeat(300_000);
 const trace = new AsyncLocalStorage();
@@ -52,7 +53,7 @@ const CASES = {
   ],
   "an event stream": [firstEvent, "data: 1\n\n", "success"],
   "a truncated body": [(send) => send("/truncated"), /aborted|Content-Length mismatch/, "failure"],
-  "a timeout": [(send) => send("/hang", { timeout: 250 }), /timeout/i, "timeout"],
+  "a timeout": [timeOut, /timeout/i, "timeout"],
   "a cancellation": [cancel, /cancel|abort/i, "abandoned"],
 };
 
@@ -60,12 +61,19 @@ async function firstEvent(send) {
   for await (const chunk of await send("/events", { stream: true })) return String(chunk);
 }
 
+function timeOut(send, seen) {
+  return withTimeout(
+    (timeout) => send("/hang", { timeout }),
+    () => seen.length > 0,
+  );
+}
+
 async function cancel(send, seen) {
   const caller = new AbortController();
   const call = send("/hang", { signal: caller.signal });
   await until(() => seen.length > 0);
   // A call that is cancelled within 5 ms is taken for the loser of a hedged one.
-  await sleep(10);
+  pass(10);
   caller.abort();
   return call;
 }

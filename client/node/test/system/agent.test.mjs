@@ -7,13 +7,14 @@ import net from "node:net";
 import { pipeline } from "node:stream";
 import { text } from "node:stream/consumers";
 import { test } from "node:test";
-import { setTimeout as sleep } from "node:timers/promises";
 
 import { FakeClient, guardAgent, rejectionOf } from "breakerd";
 import tunnel from "tunnel";
 
 import { CLIENTS, plainAgent, startSite } from "../agent-support.mjs";
-import { MODES, serve, until } from "../support.mjs";
+import { elapse, pass, passDuring, passUntil } from "../clock.mjs";
+import { MODES, serve } from "../support.mjs";
+import { HOUR_MS, turns, until, withDeadline, withTimeout } from "../until.mjs";
 
 const errorOf = (call) => call.then(assert.fail, (error) => error);
 const kinds = async (agent, count) => (await agent.reports(count)).map(({ result, kind }) => kind || result).join();
@@ -44,7 +45,7 @@ for (const [mode, options] of Object.entries(MODES)) {
     for (const bytes of [0, 10, 4_000_000]) {
       site.handle = (request, response) => response.end("x".repeat(bytes));
       const [response] = await once(site.request().end(), "response");
-      assert.equal(await site.agent.results(), "success");
+      assert.equal(await site.agent.results(1, passUntil), "success");
       assert.equal((await text(response)).length, bytes);
     }
   });
@@ -79,11 +80,21 @@ for (const [mode, options] of Object.entries(MODES)) {
       site.handle = (request, response) => (held = response);
       const first = site.get();
       await until(() => held);
-      await errorOf(site.get("", { timeout: 100, maxRedirects: 0 }));
-      await errorOf(site.get("", { signal: AbortSignal.timeout(100) }));
-      await until(async () => (await site.agent.inFlight()) === 1);
+      await errorOf(
+        withTimeout(
+          (timeout) => site.get("", { timeout, maxRedirects: 0 }),
+          () => site.queued().length === 1,
+        ),
+      );
+      await errorOf(
+        withDeadline(
+          (signal) => site.get("", { signal }),
+          () => site.queued().length === 2,
+        ),
+      );
+      await passUntil(async () => (await site.agent.inFlight()) === 1);
       const cancelled = site.request().end();
-      await until(() => Object.values(site.pool.requests).flat().includes(cancelled));
+      await until(() => site.queued().includes(cancelled));
       const failed = once(cancelled.destroy(), "error");
       held.end();
       await Promise.all([first, failed]);
@@ -149,10 +160,15 @@ test("invalid arguments throw at once, and count nothing", async (context) => {
 
 test("the policy's timeout ends a hang, also in the body", async (context) => {
   const site = await startSite(context, { permits: "required", timeoutMs: 200 });
-  site.handle = (request, response) => request.url === "/body" && response.write("x");
-  assert.equal((await errorOf(site.get())).code, "ETIMEDOUT");
-  for (const client of Object.values(CLIENTS))
-    assert.equal((await errorOf(client(`${site.url}/body`, site.pool))).code, "ETIMEDOUT");
+  const hang = async (call) => {
+    await new Promise((resolve) => {
+      site.handle = (request, response) => resolve(request.url === "/body" && response.write("x"));
+    });
+    await turns();
+    assert.equal((await errorOf(passDuring(call))).code, "ETIMEDOUT");
+  };
+  await hang(site.get());
+  for (const client of Object.values(CLIENTS)) await hang(client(`${site.url}/body`, site.pool));
   assert.equal(await site.agent.results(3), "timeout,timeout,timeout");
 });
 
@@ -161,6 +177,8 @@ test("the policy's timeout behind a stream does not count", async (context) => {
   site.handle = (request, response) => response.writeHead(200, { "content-type": "text/event-stream" }).write("x");
   const [stream] = await once(site.request().end(), "response");
   const failed = once(site.request().end(), "error");
+  await until(() => site.queued().length === 1);
+  pass(200);
   assert.equal(await kinds(site.agent, 2), "success,cancelled");
   stream.destroy();
   assert.equal((await failed)[0].code, "ETIMEDOUT");
@@ -191,7 +209,7 @@ test("a cancelled download is a success, unless it has stalled", async (context)
     [1000, "abandoned"],
   ]) {
     const [response] = await once(site.request().end(), "response");
-    if (silenceMs) await sleep(silenceMs);
+    pass(silenceMs);
     response.destroy();
     assert.equal(await site.agent.results(), result);
   }
@@ -199,15 +217,17 @@ test("a cancelled download is a success, unless it has stalled", async (context)
 
 test("a slow or failing source of an upload is no fault of the service", async (context) => {
   const site = await startSite(context, { permits: "required" });
-  site.handle = (request, response) => request.resume().on("end", () => response.end());
+  let arrived = 0;
+  site.handle = (request, response) => ++arrived && request.resume().on("end", () => response.end());
   const [slow, failing] = [site.request("", { method: "PUT" }), site.request("", { method: "PUT" })];
   for (const request of [slow, failing]) request.write("x");
-  await sleep(1000);
+  await until(() => arrived === 2);
+  await elapse(1000);
   await once(failing.destroy(new Error("the file is unreadable")), "error");
   await once(slow.end(), "close");
   const reports = await site.agent.reports(2);
   assert.deepEqual([reports[0].result, reports[1].result], ["cancelled", "success"]);
-  assert.ok(reports[1].tookMs < 800, `${reports[1].tookMs} ms`);
+  assert.ok(reports[1].tookMs < 51, `${reports[1].tookMs} ms`);
 });
 
 test("event streams that keep breaking are failures", async (context) => {
@@ -220,9 +240,9 @@ test("event streams that keep breaking are failures", async (context) => {
 
 for (const [name, client] of Object.entries(CLIENTS))
   test(`the timeout of ${name} ends the wait for a permit`, async (context) => {
-    const site = await startSite(context, { guard: { waitMs: 600_000 } });
+    const site = await startSite(context, { guard: { waitMs: HOUR_MS } });
     await site.agent.forceOpen();
-    const error = await errorOf(client(site.url, site.pool, { timeout: 50, maxRedirects: 0 }));
+    const error = await errorOf(passDuring(client(site.url, site.pool, { timeout: 50, maxRedirects: 0 })));
     assert.match(error.message, /timeout/i);
-    assert.deepEqual([await site.agent.reports(0), site.sockets.length], [[], 0]);
+    assert.deepEqual([await site.agent.reports(0, passUntil), site.sockets.length], [[], 0]);
   });

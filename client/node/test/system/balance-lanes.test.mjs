@@ -4,17 +4,18 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 
 import { startPods } from "../balance-support.mjs";
-import { until } from "../support.mjs";
+import { pass, passUntil } from "../clock.mjs";
+import { until } from "../until.mjs";
 
 const portOf = ({ socket }) => `${socket.localAddress} ${socket.remotePort}`;
 
 /** Makes calls that wait for their headers until they use this many connections, and then ten more. */
-async function overlap(site, connections) {
+async function overlap(site, connections, wait = until) {
   const [held, calls, used, usual] = [[], [], new Set(), site.handle];
   site.handle = (request, response, index) => used.add(portOf(request)) && held.push(() => response.end(`${index}`));
   for (let more = 10; more > 0; more -= used.size >= connections) {
     assert.ok(calls.push(site.get()) < 500);
-    await until(() => held.length === calls.length);
+    await wait(() => held.length === calls.length);
   }
   site.handle = usual;
   for (const end of held) end();
@@ -46,10 +47,11 @@ test("many first calls open a few connections", async (context) => {
 test("first calls wait for a slow handshake only once", async (context) => {
   const site = await startPods(context, "https", 1);
   site.pods[0].isFrozen = true;
-  const [caller, began] = [new AbortController(), Date.now()];
+  const caller = new AbortController();
   const calls = Promise.allSettled(Array.from({ length: 20 }, () => site.get("", { signal: caller.signal })));
+  await until(() => site.sockets.length === 6);
+  pass(1000);
   await until(() => site.sockets.length === 20);
-  assert.ok(Date.now() - began < 6000, `${Date.now() - began} ms`);
   caller.abort();
   await calls;
 });
@@ -69,7 +71,7 @@ for (const fault of ["refused", "silent"])
     await site.get();
     if (fault === "silent") site.pods[0].isFrozen = true;
     else site.pods[0].listener.close();
-    await overlap(site, 1);
+    await overlap(site, 1, passUntil);
     assert.match(await site.agent.results(), /^(success,? ?){11}$/);
     assert.ok(site.sockets.length <= 6, `${site.sockets.length} connections`);
   });

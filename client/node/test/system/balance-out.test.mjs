@@ -4,8 +4,9 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 
 import { startSite } from "../agent-support.mjs";
-import { startPods, stopClock } from "../balance-support.mjs";
-import { until } from "../support.mjs";
+import { startPods } from "../balance-support.mjs";
+import { pass, passUntil } from "../clock.mjs";
+import { until } from "../until.mjs";
 
 const TESTED = { out: [1], tests: [1] };
 const turn = () => new Promise(setImmediate);
@@ -34,29 +35,27 @@ const ADAPTERS = {
 
 for (const [adapter, start] of Object.entries(ADAPTERS)) {
   const check = (name, pods, body, options) =>
-    test(`${adapter}: ${name}`, async (context) => body(await start(context, pods, options), context));
+    test(`${adapter}: ${name}`, async (context) => body(await start(context, pods, options)));
 
-  check("an address that is out loses its connections, and is the last resort", 2, async (site, context) => {
-    const advance = stopClock(context);
+  check("an address that is out loses its connections, and is the last resort", 2, async (site) => {
     await site.weigh([0, 1]);
     assert.equal(await repeat(1, site.get), "1");
     await site.weigh([0.001, 1], { out: [1] });
-    advance(101);
+    pass(101);
     assert.equal(await together(8, site.get), "0".repeat(8));
     await site.weigh([0, 1], { out: [1] });
-    advance(101);
+    pass(101);
     assert.equal(await repeat(1, site.get), "1");
   });
 
-  check("the next call tests it despite idle connections, at most every 5 s", 2, async (site, context) => {
-    const advance = stopClock(context);
+  check("the next call tests it despite idle connections, at most every 5 s", 2, async (site) => {
     await site.weigh([], { out: [1] });
     await together(3, site.get);
     await site.weigh([], TESTED);
     const kept = site.open();
     assert.equal(await repeat(3, site.get), "100");
     await until(() => site.open() <= kept);
-    advance(5000);
+    pass(5000);
     assert.equal(await together(4, site.get), "0001");
     assert.deepEqual(await site.lines("testing"), ["127.0.0.2", "127.0.0.2"]);
   });
@@ -80,21 +79,19 @@ for (const [adapter, start] of Object.entries(ADAPTERS)) {
     assert.deepEqual(await site.chosen(), ["127.0.0.2 failure", "127.0.0.1 success"]);
   });
 
-  check("a suspect is tested after ten calls, and once a minute", 2, async (site, context) => {
-    const advance = stopClock(context);
+  check("a suspect is tested after ten calls, and once a minute", 2, async (site) => {
     await site.weigh([1, 1e-6], { tests: [1] });
     assert.equal(await repeat(24, site.get), `${"0".repeat(11)}1${"0".repeat(12)}`);
-    advance(45_000);
+    pass(45_000);
     assert.equal(await repeat(1, site.get), "0");
     assert.deepEqual(await site.lines("testing"), ["127.0.0.2"]);
   });
 
-  check("an answer is reported unless it is recent", 2, async (site, context) => {
-    const advance = stopClock(context);
+  check("an answer is reported unless it is recent", 2, async (site) => {
     await repeat(2, () => site.get(500));
     site.answer.reverse();
     await repeat(1, () => site.get(500));
-    advance(5000);
+    pass(5000);
     await repeat(1, () => site.get(500));
     site.answer.pop();
     await repeat(1, site.get);
@@ -123,7 +120,7 @@ for (const [adapter, start] of Object.entries(ADAPTERS)) {
     async (site) => {
       await site.get();
       await site.agent.listen();
-      await until(async () => (await site.lines("lookup")).length === 1);
+      await passUntil(async () => (await site.lines("lookup")).length === 1);
     },
     { isAway: true },
   );
@@ -145,7 +142,7 @@ for (const limit of ["maxSockets", "maxTotalSockets"])
     await until(() => held.length === 2);
     await site.weigh([], TESTED);
     const queued = site.get();
-    await until(() => Object.values(site.pool.requests).flat().length === 2);
+    await until(() => site.queued().length === 2);
     const counts = [];
     site.handle = (...request) => (counts.push(site.pool.totalSocketCount), answer(...request));
     for (const request of held) answer(...request);

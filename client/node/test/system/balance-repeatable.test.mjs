@@ -1,19 +1,20 @@
 // The option `repeatable` of guardFetch.
 
 import assert from "node:assert/strict";
-import { performance } from "node:perf_hooks";
 import { text } from "node:stream/consumers";
 import { test } from "node:test";
 
 import { startPods, TLS, undici } from "../balance-support.mjs";
-import { until } from "../support.mjs";
+import { elapse, pass } from "../clock.mjs";
+import { until } from "../until.mjs";
 
-const hang = () => {};
+/** Never answers, and lets the request become late. */
+const hang = () => pass(10);
 const answer =
   (status, body = String(status), headers = {}) =>
   (response) =>
     response.writeHead(status, headers).end(body);
-const slow = (response) => setTimeout(answer(200, "slow"), 80, response);
+const slow = (response) => elapse(80, response).then(answer(200, "slow"));
 
 /** `script` gives the next requests their answers, and returns the list of those that arrive. */
 async function start(context, protocol, pods, options) {
@@ -30,12 +31,9 @@ async function start(context, protocol, pods, options) {
     };
     return seen;
   };
-  /** Makes requests late after 10 ms, however busy the machine is. */
+  /** Makes requests late after 10 ms. */
   site.teach = async () => {
-    const now = performance.now();
-    const clock = context.mock.method(performance, "now", () => now);
     await Promise.all(Array.from({ length: 10 }, () => site.get()));
-    clock.mock.restore();
     await site.agent.reports(10);
   };
   return site;
@@ -143,6 +141,7 @@ test("a known stream is never late", async (context) => {
   await site.teach();
   site.script(slow);
   assert.equal(await site.get("", { headers: { accept: "text/event-stream" } }), "slow");
+  assert.deepEqual(await site.lines("repeated"), []);
 });
 
 test("inside a repeatable choice, only the choice repeats", async (context) => {

@@ -2,18 +2,15 @@
 
 import assert from "node:assert/strict";
 import { AsyncLocalStorage } from "node:async_hooks";
-import { execFile } from "node:child_process";
 import { subscribe, unsubscribe } from "node:diagnostics_channel";
 import { once } from "node:events";
-import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import http from "node:http";
 import net from "node:net";
-import { tmpdir } from "node:os";
 import { test } from "node:test";
-import { promisify } from "node:util";
 
-import { PEM, setGlobal, startPods, stopClock, TLS, undici, undici6 } from "../balance-support.mjs";
-import { until } from "../support.mjs";
+import { requestInChild, setGlobal, startPods, TLS, undici, undici6 } from "../balance-support.mjs";
+import { elapse, pass, passUntil } from "../clock.mjs";
+import { HOUR_MS, until } from "../until.mjs";
 
 const turn = () => new Promise(setImmediate);
 const together = (length, call) => Promise.all(Array.from({ length }, (_, index) => call(index)));
@@ -29,17 +26,16 @@ for (const protocol of ["http", "https", "h2"]) {
   const check = (name, pods, body, options) =>
     test(`${protocol}: ${name}`, async (context) => body(await startPods(context, protocol, pods, options), context));
 
-  check("a 5xx retires its connection, within a budget that adapters share", 1, async (site, context) => {
-    const advance = stopClock(context);
+  check("a 5xx retires its connection, within a budget that adapters share", 1, async (site) => {
     await repeat(3, () => site.get(404));
     assert.equal(site.sockets.length, 1);
     assert.equal(await repeat(8, () => site.get(500)), "00000000");
     await until(() => site.open() === 0);
-    advance(1);
+    pass(1);
     site.fetch = site.guard({ balance: { tls: { ...TLS } } });
     await repeat(10, () => site.get(500));
     assert.equal(site.sockets.length, 11);
-    advance(1000);
+    pass(1000);
     await repeat(10, () => site.get(500));
     assert.equal(site.sockets.length, 14);
     assert.deepEqual([await site.chosen(), site.agent.warnings], [[], []]);
@@ -68,14 +64,13 @@ for (const protocol of ["http", "https", "h2"]) {
   check(
     "a connection to an absent address stays until it ages out",
     2,
-    async (site, context) => {
-      const advance = stopClock(context);
+    async (site) => {
       const added = site.answer.splice(1);
       await site.get();
       site.answer = added;
-      advance(49_000);
+      pass(49_000);
       assert.equal(await repeat(2, site.get), "00");
-      advance(22_000);
+      pass(22_000);
       assert.equal(await repeat(2, site.get), "11");
     },
     { isAway: true },
@@ -91,17 +86,16 @@ for (const protocol of ["http", "https", "h2"]) {
     { isAway: true },
   );
 
-  check("one call a minute tests an address, if the agent asks for that", 2, async (site, context) => {
-    const advance = stopClock(context);
+  check("one call a minute tests an address, if the agent asks for that", 2, async (site) => {
     await site.weigh([1, 0]);
     assert.equal(await repeat(1, site.get), "0");
     await site.weigh([], { tests: [1, 7] });
     assert.equal(await repeat(24, site.get), `${"0".repeat(10)}1${"0".repeat(13)}`);
     await until(() => site.open() === 1);
-    advance(45_000);
+    pass(45_000);
     assert.equal(await repeat(2, site.get), "00");
     await site.weigh([1, 0]);
-    advance(30_000);
+    pass(30_000);
     assert.equal(await repeat(1, site.get), "0");
     await site.weigh([], { tests: [1] });
     assert.equal(await repeat(2, site.get), "10");
@@ -147,7 +141,9 @@ for (const protocol of ["http", "https", "h2"]) {
       await site.weigh([1, 1e-6]);
       if (fault === "frozen") site.pods[0].isFrozen = true;
       else site.pods[0].listener.close();
-      assert.equal(await site.get("", { method: "POST", body: "order" }), "1");
+      const call = site.get("", { method: "POST", body: "order" });
+      if (fault === "frozen") await until(site.open).then(() => pass(300));
+      assert.equal(await call, "1");
       assert.equal(await site.agent.results(), "success");
       assert.deepEqual(await site.chosen(), ["127.0.0.1 failure", "127.0.0.2 success"]);
       await until(() => site.open() <= 1);
@@ -212,7 +208,8 @@ test("a hanging call is overdue at its address, and then a timeout", async (cont
   site.handle = () => {};
   const deadline = new AbortController();
   const call = site.get("", { signal: deadline.signal });
-  await until(() => site.agent.received.includes(`overdue\tpay\t127.0.0.2:${site.port}\t1`));
+  await until(site.open);
+  await passUntil(() => site.agent.received.includes(`overdue\tpay\t127.0.0.2:${site.port}\t1`));
   deadline.abort(new DOMException("late", "TimeoutError"));
   await assert.rejects(call);
   assert.deepEqual(await site.chosen(), ["127.0.0.2 timeout"]);
@@ -324,22 +321,16 @@ test("an idle name is forgotten", async (context) => {
   // The remembered family would lead to the first pod.
   site.answer = ["::ffff:127.0.0.2", "127.0.0.1"];
   assert.equal(await site.get(500), "0");
-  await new Promise((resolve) => setTimeout(resolve, 4100));
+  await until(() => site.open() === 0);
+  await elapse(4100);
   assert.equal(await site.get(), "1");
 });
 
-test("a child process trusts NODE_EXTRA_CA_CERTS, and nothing keeps it alive", async (context) => {
-  const site = await startPods(context, "https", 2);
-  const folder = mkdtempSync(`${tmpdir()}/breakerd-`);
-  context.after(() => rmSync(folder, { recursive: true }));
-  writeFileSync(`${folder}/ca.pem`, PEM);
-  const program = `
-    const { FakeClient, guardFetch } = require("breakerd");
-    dns.lookup = (name, options, done) => done(null, [1, 2].map((last) => ({ address: "127.0.0." + last, family: 4 })));
-    const pem = fs.readFileSync(process.env.NODE_EXTRA_CA_CERTS);
-    guardFetch(new FakeClient(), { fetch, balance: { tls: { cert: pem, key: pem } } })("${site.url}")
-      .then((response) => response.text())
-      .then(() => setTimeout(() => process.exit(1), 2000).unref());`;
-  const env = { NODE_EXTRA_CA_CERTS: `${folder}/ca.pem` };
-  await promisify(execFile)(process.execPath, ["-e", program], { env, cwd: new URL(".", import.meta.url) });
+test("a child process trusts NODE_EXTRA_CA_CERTS, and nothing keeps it alive", (context) => {
+  // The library's timers last an hour, so the process exits only if it waits for none.
+  const before = `for (const name of ["setTimeout", "setInterval"]) {
+    const set = timers[name];
+    timers[name] = (run) => set(run, ${HOUR_MS});
+  }`;
+  return requestInChild(context, { before });
 });

@@ -2,13 +2,14 @@
 
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
-import { performance } from "node:perf_hooks";
 import { test } from "node:test";
 
 import { FakeClient } from "breakerd";
 import pRetry from "p-retry";
 
-import { startAgent, until } from "../support.mjs";
+import { pass, passDuring, passUntil, useExactTime } from "../clock.mjs";
+import { startAgent } from "../support.mjs";
+import { HOUR_MS } from "../until.mjs";
 
 const BOTH = ["a", "b"];
 const EQUAL = "weights pay 0 0 0";
@@ -43,13 +44,6 @@ async function repeat(times, call) {
   const results = [];
   while (results.length < times) results.push(await call());
   return results;
-}
-
-/** Stops the clock, and returns the function that advances it. */
-function stopClock(context) {
-  let now = Math.ceil(performance.now());
-  context.mock.method(performance, "now", () => now);
-  return (ms) => (now += ms);
 }
 
 test("shares follow the weights from the first choice on", async (context) => {
@@ -89,14 +83,14 @@ for (const [kind, weight, options] of [
   ["a guarded", "weight pay a 1000 1 1\n", {}],
 ])
   test(`${kind} call tests an instance that is out, at most every 5 s`, async (context) => {
+    useExactTime(context);
     const { pay, lines } = await withWeights(context, `${weight}out pay a\ntest pay a\n${EQUAL}`);
-    const advance = stopClock(context);
     const together = async () =>
       (await Promise.all([1, 2, 3].map(() => pay.choose(BOTH, echo, options)))).sort().join("");
     assert.equal(await together(), "abb");
-    advance(4999);
+    pass(4999);
     assert.equal(await together(), "bbb");
-    advance(1);
+    pass(1);
     assert.equal(await together(), "abb");
     assert.deepEqual(await lines(/^testing.*/), ["testing pay a", "testing pay a"]);
   });
@@ -150,21 +144,22 @@ test("the entries of a list get distinct names", async (context) => {
 });
 
 test("the subscription is renewed, and healthy choices are merged without a round trip", async (context) => {
+  useExactTime(context);
   const { pay, lines } = await withWeights(context, EQUAL);
-  const advance = stopClock(context);
   for (const [list, ms] of [
     ["ab", 1],
     ["abcd", 2],
     ["abc", 5000],
     ["a", 3],
   ])
-    await pay.chooseInOrder([...list], () => advance(ms));
+    await pay.chooseInOrder([...list], () => pass(ms));
   assert.deepEqual(await lines(/^choosing.*|^chosen.* success \d+|^sync|^acquire/), [
     "choosing pay 2",
     "sync",
     "choosing pay 4",
+    "chosen pay a 2 0 success 2000",
     "choosing pay 3",
-    "chosen pay a 4 0 success 5000000",
+    "chosen pay a 2 0 success 5000000",
     "sync",
   ]);
 });
@@ -173,7 +168,7 @@ test("a hanging call is overdue once, and repels others", async (context) => {
   const { pay, lines } = await withWeights(context, "weights pay 0 1000 0");
   let answer;
   const hanging = pay.choose(["a"], () => new Promise((resolve) => (answer = resolve)));
-  await until(async () => (await lines(/^overdue/)).length > 0);
+  await passUntil(async () => (await lines(/^overdue/)).length > 0);
   assert.deepEqual(await repeat(10, () => pay.choose(BOTH, echo)), Array(10).fill("b"));
   answer();
   await hanging;
@@ -196,15 +191,15 @@ test("a guarded instance that rejects is skipped silently", async (context) => {
 test("a waiting call takes any instance that returns", async (context) => {
   const withoutFirst = `weight pay a 0 0 1\n${EQUAL}`;
   const { pay, open, push, lines } = await withWeights(context, `weight pay b 0 0 1\n${withoutFirst}`, {
-    waitMs: 60_000,
+    waitMs: HOUR_MS,
   });
   open.push("pay/a", "pay/b");
   const reused = [...BOTH];
   const chosen = pay.chooseInOrder(reused, echo);
   reused.length = 0;
-  await until(async () => (await lines(/^acquire pay\/a/)).length > 1);
+  await passUntil(async () => (await lines(/^acquire pay\/a/)).length > 1);
   push(withoutFirst);
-  assert.equal(await chosen, "b");
+  assert.equal(await passDuring(chosen), "b");
 });
 
 test("concurrent retries each prefer another instance, unless it is far worse", async (context) => {
@@ -220,11 +215,11 @@ test("concurrent retries each prefer another instance, unless it is far worse", 
 });
 
 test("the local breaker opens only if all instances fail, until a backup succeeds", async (context) => {
+  useExactTime(context);
   const { pay } = await startAgent(context, { isAway: true, localBreaker: { failures: 2 } });
-  const advance = stopClock(context);
   const chosen = async (times, call) => (await repeat(times, () => pay.chooseInOrder(BOTH, call, described))).join(" ");
   assert.equal(await chosen(8, refuse), "a a a a a b b local_breaker");
-  advance(5000);
+  pass(5000);
   assert.equal(await chosen(3, (entry) => (entry === "a" ? refuse(entry) : entry)), "a b b");
 });
 

@@ -2,18 +2,17 @@
 
 import assert from "node:assert/strict";
 import { createHook } from "node:async_hooks";
-import { channel } from "node:diagnostics_channel";
 import { once } from "node:events";
 import http from "node:http";
 import { test } from "node:test";
 import { gzipSync } from "node:zlib";
 
-import { FakeClient, guardAgent, guardFetch } from "breakerd";
+import { guardAgent, guardFetch } from "breakerd";
 
-import { InstanceReports } from "../../dist/choose/reports.js";
 import { plainAgent, startSite } from "../agent-support.mjs";
-import { stopClock } from "../balance-support.mjs";
-import { serve, startAgent, until } from "../support.mjs";
+import { pass, passUntil } from "../clock.mjs";
+import { serve, startAgent } from "../support.mjs";
+import { until, withDeadline } from "../until.mjs";
 
 const turn = () => new Promise(setImmediate);
 
@@ -87,10 +86,10 @@ test("a long queue has one timer with bounded turns, which finds all destroyed r
     readsByTurn[readsByTurn.length - 1]++;
   };
   for (const request of queued) observeReads(request, "destroyed", onRead);
-  await until(() => readsByTurn.length >= 3);
+  await passUntil(() => readsByTurn.length >= 3);
   const readsMax = Math.max(...readsByTurn);
   for (const index of [0, 1250, 2499]) queued[index].destroy();
-  await until(() => countCancelled() === 3);
+  await passUntil(() => countCancelled() === 3);
   drop();
   assert.ok(timers < 10 && readsMax <= 1000, `${timers} timers, ${readsMax} reads in a turn`);
 });
@@ -102,8 +101,13 @@ test("a queued request is recognized if its queue has an unusual name", async (c
   site.handle = (request, response) => (held = response);
   const first = site.get("", options);
   await until(() => held);
-  await assert.rejects(site.get("", { ...options, signal: AbortSignal.timeout(50) }));
-  await until(async () => (await site.agent.inFlight()) === 1 && (await site.lines("report")).length === 2);
+  await assert.rejects(
+    withDeadline(
+      (signal) => site.get("", { ...options, signal }),
+      () => site.queued().length === 1,
+    ),
+  );
+  await passUntil(async () => (await site.agent.inFlight()) === 1 && (await site.lines("report")).length === 2);
   held.end();
   await first;
   assert.equal(await site.agent.results(2), "cancelled,success");
@@ -111,7 +115,6 @@ test("a queued request is recognized if its queue has an unusual name", async (c
 
 test("with balance, a request does not visit the idle sockets of other origins", async (context) => {
   const site = await startSite(context, { pods: 2 });
-  const advance = stopClock(context);
   await site.weigh([1, 1]);
   await site.get();
   const [own] = Object.keys(site.pool.freeSockets);
@@ -124,44 +127,9 @@ test("with balance, a request does not visit the idle sockets of other origins",
   const others = Object.keys(site.pool.freeSockets).filter((name) => name !== own);
   for (const name of others) observeReads(site.pool.freeSockets, name, () => reads++);
   await site.weigh([1, 1], { tests: [1] });
-  advance(1000);
+  pass(1000);
   await site.get();
   assert.deepEqual([others.length >= 10, reads], [true, 0]);
-});
-
-test("a request of undici does not search the queued calls of its origin", async (context) => {
-  const origin = "http://127.0.0.1:1";
-  const [create, end] = [channel("undici:request:create"), channel("undici:request:error")];
-  const answers = [];
-  const guarded = guardFetch(new FakeClient(), {
-    fetch: () => new Promise((resolve) => answers.push(resolve)),
-  });
-  const requests = ["/busy", "/other"].map((path) => ({ origin, method: "GET", path }));
-  const calls = [guarded(origin)];
-  create.publish({ request: requests[0] });
-  for (let call = 0; call < 100; call++) calls.push(guarded(`${origin}/${call}`));
-  const { mock } = context.mock.getter(URL.prototype, "pathname");
-  create.publish({ request: requests[1] });
-  assert.equal(mock.callCount(), 0);
-  for (const request of requests) end.publish({ request });
-  for (const answer of answers) answer(new Response());
-  await Promise.all(calls);
-});
-
-test("a call to an instance has no timer before it can be overdue", async (context) => {
-  const lines = [];
-  const link = { choiceSession: 1, appendChoice: (line) => lines.push(line), noteChange() {} };
-  const feed = { weights: { slowMs: 600_000 } };
-  const reports = new InstanceReports("pay", link, feed);
-  const { mock } = context.mock.method(reports, "check");
-  reports.watch({ instance: { name: "a" }, began: performance.now(), overdueIn: 0 });
-  // Timers fire in the order of their deadlines.
-  await new Promise((resolve) => setTimeout(resolve, 100));
-  assert.equal(mock.callCount(), 0);
-  feed.weights = { slowMs: 50 };
-  reports.scheduleCheck();
-  await until(() => lines.length > 0);
-  assert.deepEqual([lines, mock.callCount()], [["overdue\tpay\ta\t1\n"], 1]);
 });
 
 const BODIES = {

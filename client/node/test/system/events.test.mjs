@@ -2,34 +2,14 @@
 
 import assert from "node:assert/strict";
 import { AsyncResource } from "node:async_hooks";
-import { readFileSync } from "node:fs";
 import { test } from "node:test";
 import { setImmediate as nextTurn } from "node:timers/promises";
-import { runInNewContext } from "node:vm";
 
-import { context as tracing, trace } from "@opentelemetry/api";
-import { AsyncLocalStorageContextManager } from "@opentelemetry/context-async-hooks";
-import { BasicTracerProvider } from "@opentelemetry/sdk-trace-base";
 import { Client, FakeClient, RejectedError } from "breakerd";
 
-import { startAgent, until } from "../support.mjs";
-
-test("the README's example marks the span of each rejected caller", async (context) => {
-  const { client, pay, forceOpen } = await startAgent(context);
-  const readme = readFileSync(new URL("../../README.md", import.meta.url), "utf8");
-  const [, example] = /## State and events\n\n```js(.*?)```/s.exec(readme);
-  await runInNewContext(`(async () => {${example}})()`, { client, trace });
-  tracing.setGlobalContextManager(new AsyncLocalStorageContextManager());
-  const tracer = new BasicTracerProvider().getTracer("test");
-  const call = () => tracer.startActiveSpan("checkout", (span) => pay.guard(assert.fail, { fallback: () => span }));
-  await forceOpen();
-  // The agent rejects the first call, and the copy of its decision the second.
-  for (const { events } of await Promise.all([call(), call()]))
-    assert.deepEqual(
-      events.map(({ attributes }) => attributes),
-      [{ service: "pay", state: "forced_open" }],
-    );
-});
+import { elapse, pass } from "../clock.mjs";
+import { startAgent } from "../support.mjs";
+import { HOUR_MS, until } from "../until.mjs";
 
 test("a listener's rejected call causes no event", async (context) => {
   const warn = context.mock.method(console, "warn", () => {});
@@ -56,15 +36,17 @@ test("an idle local breaker becomes half-open", async (context) => {
   const [pay, states] = [client.service("pay"), []];
   client.listen(({ to }) => states.push(to));
   await assert.rejects(pay.guard(() => assert.fail()));
-  await until(() => states.join() === "open,half_open");
+  await elapse(20);
+  assert.deepEqual(states, ["open", "half_open"]);
   assert.equal(await pay.state(), "half_open");
 });
 
 test("an idle open service is followed, and turns half-open without the agent", async (context) => {
   const { client, pay, send, verbs, kill } = await startAgent(context, { localBreaker: { waitMs: 600_000 } });
-  const [states, later] = [[], performance.now() + 7_200_000];
+  const states = [];
   client.listen(({ to }) => states.push(to));
-  context.mock.method(performance, "now", () => later);
+  await client.flush();
+  pass(2 * HOUR_MS);
   verbs.watch = context.mock.fn();
   send("decision\tpay\tf\t0\t\t0\tnone\t0\tpay\topen\tfailures\town\t\tdown\nforget\tpay\nheartbeat\t8");
   await until(() => verbs.watch.mock.callCount() > 0);
@@ -76,15 +58,13 @@ test("an idle open service is followed, and turns half-open without the agent", 
 });
 
 test("a local breaker recovers through any inner guard", async (context) => {
-  let now = performance.now();
-  context.mock.method(performance, "now", () => now);
   const client = new Client({ socket: "/nonexistent", localBreaker: { failures: 1 }, logger: { warn() {} } });
   context.after(() => client.close());
   const pay = client.service("pay");
   for (const inner of [() => client.service("pay/a").guard(Date), AsyncResource.bind(() => pay.guard(Date))]) {
     await assert.rejects(pay.guard(() => assert.fail()));
     await assert.rejects(pay.guard(Date), { code: "local_breaker" });
-    now += 5000;
+    pass(5000);
     await pay.guard(inner, { fallback() {} });
     await pay.guard(inner);
     assert.equal(await pay.state(), "closed");

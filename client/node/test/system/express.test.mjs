@@ -5,13 +5,14 @@ import http from "node:http";
 import { pipeline, Readable } from "node:stream";
 import { text } from "node:stream/consumers";
 import { test } from "node:test";
-import { setTimeout as sleep } from "node:timers/promises";
 import { fileURLToPath } from "node:url";
 
 import { FakeClient, guardRoute } from "breakerd";
 import express from "express";
 
-import { MODES, noTimerIsLeft, serve, settled, startAgent, until } from "../support.mjs";
+import { elapse } from "../clock.mjs";
+import { MODES, noTimerIsLeft, serve, settled, startAgent } from "../support.mjs";
+import { turns, until } from "../until.mjs";
 
 const BUG = new Error("bug");
 const echo = (request, response) => response.json(request.body);
@@ -24,7 +25,7 @@ async function post(url) {
 
 const leaveAfter = (ms) => async (url) => {
   const response = await fetch(url);
-  await sleep(ms);
+  await elapse(ms);
   await response.body.cancel();
 };
 
@@ -32,7 +33,7 @@ async function leaveUpload(url, seen) {
   const request = http.request(url, { method: "POST", headers: { "content-type": "application/json" } });
   request.on("error", () => {}).write("[");
   await until(() => seen.length > 0);
-  await sleep(10);
+  await elapse(10);
   request.destroy();
 }
 
@@ -47,7 +48,7 @@ const CASES = {
   "a parsed body": ["success", [express.json(), echo]],
   "a body that is read late": [
     "success",
-    async (request, response) => response.send(await text(await sleep(5, request))),
+    async (request, response) => response.send(await text(await elapse(5, request))),
   ],
   "a piped body": ["success", (request, response) => request.pipe(response)],
   pipeline: ["success", (_, response) => pipeline(Readable.from(Array(9).fill("a".repeat(1e5))), response, () => {})],
@@ -109,11 +110,11 @@ test("another service's rejection excuses only the failure that it causes", asyn
     ["cancelled", () => other((cause) => Promise.reject(new Error("no coupons", { cause })))],
     ["cancelled", (_, response) => other().catch(() => response.sendStatus(503))],
     ["failure", (_, response) => other(() => []).then(() => response.sendStatus(500))],
-    ["failure", (_, response) => other().catch(() => sleep(5).then(() => response.sendStatus(500)))],
+    ["failure", (_, response) => other().catch(() => turns().then(() => response.sendStatus(500)))],
     ["failure", () => other().catch(() => Promise.reject(BUG))],
   ]) {
     const app = express().set("env", "test").post("/", guardRoute(agent.pay), handler);
-    app.use((error, request, response, next) => setTimeout(next, 5, error));
+    app.use((error, request, response, next) => turns().then(() => next(error)));
     await post((await serve(context, app)).url);
     assert.equal(await agent.results(), result, String(handler));
   }

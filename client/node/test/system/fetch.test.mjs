@@ -2,6 +2,7 @@
 
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
+import dns from "node:dns";
 import { getEventListeners } from "node:events";
 import { closeSync, mkdtempSync, openSync, rmSync } from "node:fs";
 import { open } from "node:fs/promises";
@@ -10,13 +11,13 @@ import { dirname } from "node:path";
 import { Readable } from "node:stream";
 import { text } from "node:stream/consumers";
 import { test } from "node:test";
-import { setTimeout as sleep } from "node:timers/promises";
 import { gzipSync } from "node:zlib";
 
-import { FakeClient, guardFetch, guardRoute, RejectedError, rejectionOf } from "breakerd";
-import pRetry from "p-retry";
+import { FakeClient, guardFetch } from "breakerd";
 
-import { MODES, noTimerIsLeft, serve, settled, startAgent, until } from "../support.mjs";
+import { elapse, passDuring, passUntil } from "../clock.mjs";
+import { MODES, noTimerIsLeft, serve, settled, startAgent } from "../support.mjs";
+import { turns, until, withDeadline } from "../until.mjs";
 
 const LARGE = Buffer.alloc(20e6);
 const ROUTES = {
@@ -148,7 +149,7 @@ const CASES = {
     "a Request whose body fails": sends((url) => [new Request(url, post(webStream(broken())))]),
     "an aborted upload": sends((url) => {
       const controller = new AbortController();
-      return [url, { ...post(chunks(() => sleep(10).then(() => controller.abort()))), signal: controller.signal }];
+      return [url, { ...post(chunks(() => elapse(10).then(() => controller.abort()))), signal: controller.signal }];
     }),
   },
   "": {
@@ -199,7 +200,7 @@ test("a reader that stops releases its permit, and can continue after the policy
   const { url, agent, guarded } = await start(context, { permits: "required", timeoutMs: 1000 });
   const { body } = await guarded(`${url}/large`);
   const reader = body.getReader();
-  const [{ result, tookMs }] = await agent.reports();
+  const [{ result, tookMs }] = await agent.reports(1, passUntil);
   assert.deepEqual([result, tookMs < 1000], ["success", true]);
   reader.releaseLock();
   assert.equal((await text(body)).length, LARGE.length);
@@ -207,10 +208,12 @@ test("a reader that stops releases its permit, and can continue after the policy
 
 test("a stalled body counts against the service", async (context) => {
   const { url, agent, guarded } = await start(context, { timeoutMs: 1000 });
-  const leave = reads("/stalled", (response, abort) => Promise.all([response.text(), sleep(600).then(abort)]));
+  const caller = new AbortController();
+  const [left, kept] = [await guarded(`${url}/stalled`, { signal: caller.signal }), await guarded(`${url}/stalled`)];
   await Promise.all([
-    assert.rejects(leave(guarded, url), { name: "AbortError" }),
-    assert.rejects(gets("/stalled")(guarded, url), { name: "TimeoutError" }),
+    assert.rejects(left.text(), { name: "AbortError" }),
+    assert.rejects(kept.text(), { name: "TimeoutError" }),
+    elapse(600).then(() => (caller.abort(), elapse(400))),
   ]);
   assert.equal(await agent.results(2), "abandoned,timeout");
 });
@@ -218,9 +221,9 @@ test("a stalled body counts against the service", async (context) => {
 test("the policy's timeout ends stalled error bodies and bodies read late", async (context) => {
   const { url, agent, guarded } = await start(context, { timeoutMs: 300 });
   const [failed, late] = [await guarded(`${url}/stalled-503`), await guarded(`${url}/stalled`)];
-  await assert.rejects(failed.text(), { name: "TimeoutError" });
-  assert.equal(await agent.results(2), "failure,success");
-  await assert.rejects(late.text(), { name: "TimeoutError" });
+  await assert.rejects(passDuring(failed.text()), { name: "TimeoutError" });
+  assert.equal(await agent.results(2, passUntil), "failure,success");
+  await assert.rejects(passDuring(late.text()), { name: "TimeoutError" });
 });
 
 test("calls that share a signal are collected, and it still ends a body", async (context) => {
@@ -233,7 +236,7 @@ test("calls that share a signal are collected, and it still ends a body", async 
   await until(() => isCollected() && getEventListeners(shutdown.signal, "abort").length === 0);
 
   const response = await agent.pay.guard(({ signal }) => fetch(`${url}/stalled`, { signal }), options);
-  await sleep(0).then(globalThis.gc);
+  await turns().then(globalThis.gc);
   const [reading, unobserved] = [response.text(), await agent.pay.guard(({ signal }) => signal, options)];
   shutdown.abort();
   assert.throws(() => unobserved.throwIfAborted(), { name: "AbortError" });
@@ -254,15 +257,21 @@ test("a redirect to another service is a success, whatever that one does", async
 });
 
 test("a timeout during the name lookup is this host's fault", async (context) => {
-  const { url } = await start(context);
+  const { server, url } = await start(context);
   const [fake, fifo] = [new FakeClient(), `${mkdtempSync(`${tmpdir()}/breakerd-`)}/fifo`];
   context.after(() => rmSync(dirname(fifo), { recursive: true }));
   execFileSync("mkfifo", [fifo]);
   const guarded = guardFetch(fake, { name: () => "pay" });
   // A lookup needs a thread of the pool, and each reader of the pipe blocks one.
   const readers = Array.from({ length: Number(process.env.UV_THREADPOOL_SIZE ?? 4) }, () => open(fifo));
-  for (const host of ["localhost", "127.0.0.1"])
-    await settled(() => guarded(`${url.replace("127.0.0.1", host)}/hang`, { signal: AbortSignal.timeout(200) }));
+  const lookups = context.mock.method(dns, "lookup").mock;
+  for (const [host, isReady] of Object.entries({
+    localhost: () => lookups.callCount(),
+    "127.0.0.1": () => server.open,
+  }))
+    await settled(() =>
+      withDeadline((signal) => guarded(`${url.replace("127.0.0.1", host)}/hang`, { signal }), isReady),
+    );
   const writer = openSync(fifo, "r+");
   for (const reader of await Promise.all(readers)) await reader.close();
   closeSync(writer);
@@ -270,27 +279,6 @@ test("a timeout during the name lookup is this host's fault", async (context) =>
     { result: "failure", kind: "connect", ownFault: true },
     { result: "timeout" },
   ]);
-});
-
-test("a rejection can be the network error of fetch, and is still a rejection", async () => {
-  const fake = new FakeClient();
-  fake.openBreaker("pay");
-  await assert.rejects(guardFetch(fake)("http://pay"), RejectedError);
-  const guarded = guardFetch(fake, { rejectAsNetworkError: true });
-  const error = await pRetry(() => guarded("http://pay"), { retries: 2, minTimeout: 0 }).catch((thrown) => thrown);
-  assert.equal(fake.rejections("pay"), 4);
-  assert.deepEqual([error.constructor, error.message, error.cause.code], [TypeError, "fetch failed", "ECONNREFUSED"]);
-  assert.ok(error.cause instanceof RejectedError);
-
-  const [outer, wrapped] = [fake.service("outer"), new Error("Connection error.", { cause: error })];
-  assert.equal((await outer.guard(() => Promise.reject(wrapped), { fallback: rejectionOf })).code, "test");
-  assert.deepEqual([fake.outcomes("outer"), await outer.shouldRetry()(wrapped)], [[], false]);
-});
-
-test("an adapter refuses wrong arguments at once", () => {
-  assert.throws(() => guardFetch(fetch), /needs a Client/);
-  assert.throws(() => guardFetch(new FakeClient(), { fetch: {} }), /must be a function/);
-  assert.throws(() => guardRoute(new FakeClient()), /needs a service/);
 });
 
 test("a failed upload source does not count in an outer guard", async (context) => {
@@ -307,32 +295,4 @@ test("a silent stream is in flight once ten streams have responded", async (cont
     assert.equal(await agent.inFlight(), responded < 10 ? 0 : 1);
     await (await guarded(`${url}/events`, { headers })).body.cancel();
   }
-});
-
-test("a mock of fetch receives the same arguments", async (context) => {
-  const [answer, init] = [{ ok: true }, { signal: new AbortController().signal }];
-  const { mock } = context.mock.method(globalThis, "fetch", async () => answer);
-  const guarded = guardFetch(new FakeClient());
-  assert.equal(await guarded("http://127.0.0.1:1", init), answer);
-  assert.equal(mock.calls[0].arguments[1], init);
-  assert.deepEqual(getEventListeners(init.signal, "abort"), []);
-});
-
-test("the guarded function can replace the global one, also inside a wrapper", async (context) => {
-  const original = fetch;
-  context.after(() => (globalThis.fetch = original));
-  for (const wrap of [(inner) => inner, (inner) => async (url) => inner(await url)]) {
-    const [fake, send] = [new FakeClient(), context.mock.fn(async () => new Response("a"))];
-    globalThis.fetch = send;
-    globalThis.fetch = wrap(guardFetch(fake));
-    assert.equal(await (await fetch("http://127.0.0.1:1")).text(), "a");
-    assert.deepEqual([send.mock.callCount(), fake.outcomes("127.0.0.1:1").length], [1, 1]);
-  }
-});
-
-test("a faulty name function leaves the default name", async (context) => {
-  const [fake, { mock }] = [new FakeClient(), context.mock.method(console, "warn", () => {})];
-  for (const name of [() => 7, assert.fail])
-    await guardFetch(fake, { name, fetch: async () => new Response() })("http://pay");
-  assert.deepEqual([fake.outcomes("pay").length, mock.callCount()], [2, 1]);
 });

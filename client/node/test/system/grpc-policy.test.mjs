@@ -1,20 +1,27 @@
 // The balancing policy for gRPC.
 
 import assert from "node:assert/strict";
+import { once } from "node:events";
 import { test } from "node:test";
 
 import grpc from "@grpc/grpc-js";
 import { FakeClient, rejectionOf } from "breakerd";
 import { clientInterceptor } from "breakerd/grpc";
 
+import { elapse, passUntil } from "../clock.mjs";
 import { connect, invoke, listen, orThrow } from "../grpc-support.mjs";
-import { startAgent, until } from "../support.mjs";
+import { startAgent } from "../support.mjs";
+import { until, withTimeout } from "../until.mjs";
 
 /** Starts three replicas, which answer with their addresses. */
 async function start(context, client, methodConfig) {
   const replicas = [{}, {}, {}];
   for (const replica of replicas) {
-    const get = (_, answer) => (replica.isFrozen ? replica.stuck++ : answer(replica.error, replica.address));
+    const get = (_, answer) => {
+      if (!replica.isFrozen) return answer(replica.error, replica.address);
+      replica.stuck++;
+      replica.onStuck?.();
+    };
     const watch = (call) => call.write(replica.address);
     Object.assign(
       replica,
@@ -107,11 +114,12 @@ test("a frozen call becomes overdue and times out, unlike an open stream", async
   await connectAll();
   const [address, ...others] = addresses;
   agent.excluded.push(...others);
-  guarded("server");
-  assert.equal(await agent.results(), "success");
+  await once(guarded("server").call, "data");
+  assert.equal(await agent.results(1, passUntil), "success");
   assert.deepEqual(await agent.chosen(), [{ address, wasOverdue: "0", result: "success", micros: "" }]);
   replicas[0].isFrozen = true;
-  await guarded("unary", { deadline: Date.now() + 1000 });
+  const isOverdue = () => replicas[0].stuck > 0 && elapse(100, true);
+  await withTimeout((ms) => guarded("unary", { deadline: Date.now() + ms }), isOverdue);
   assert.deepEqual(
     (await agent.chosen()).map(({ wasOverdue, result }) => [wasOverdue, result]),
     [["1", "timeout"]],
@@ -137,7 +145,8 @@ test("a hedged call counts for the replica that answers", async (context) => {
   const hedgingPolicy = { maxAttempts: 2, hedgingDelay: "0.01s" };
   const { guarded, replicas, connectAll } = await start(context, agent.client, { hedgingPolicy });
   await connectAll();
-  replicas[0].isFrozen = true;
+  context.mock.timers.enable({ apis: ["setTimeout"] });
+  Object.assign(replicas[0], { isFrozen: true, onStuck: () => context.mock.timers.tick(10) });
   await until(async () => {
     const winner = orThrow(await guarded());
     assert.deepEqual(
@@ -153,7 +162,7 @@ test("if all weights are zero, the replicas' breakers decide", async (context) =
   const { guarded, addresses } = await start(context, agent.client);
   agent.excluded.push(...addresses);
   const probed = orThrow(await guarded());
-  await until(() => agent.received.some((line) => line.startsWith(`report\tpay/${probed}\tp\tsuccess`)));
+  await passUntil(() => agent.received.some((line) => line.startsWith(`report\tpay/${probed}\tp\tsuccess`)));
   await agent.reports();
   agent.verbs.acquire = () =>
     agent.send(`rejected\t0\t${agent.received.at(-1).split("\t")[1]}\topen\tfailure_rate\town\t\tdown`);

@@ -9,8 +9,10 @@ import grpc from "@grpc/grpc-js";
 import { FakeClient, rejectionOf } from "breakerd";
 import { clientInterceptor, serverInterceptor } from "breakerd/grpc";
 
+import { elapse, pass, passDuring, passUntil, useExactTime } from "../clock.mjs";
 import { connect, invoke, KINDS, listen, orThrow } from "../grpc-support.mjs";
-import { MODES, startAgent, until } from "../support.mjs";
+import { MODES, startAgent } from "../support.mjs";
+import { HOUR_MS, until, withTimeout } from "../until.mjs";
 
 const { OK, CANCELLED, DEADLINE_EXCEEDED, UNAVAILABLE } = grpc.status;
 const STREAMS = KINDS.slice(1);
@@ -133,6 +135,7 @@ test("the policy's timeout ends a unary call, but not a stream", async (context)
   await until(() => calls.length === 1);
   assert.equal((await guarded("unary", "quiet")).code, DEADLINE_EXCEEDED);
   assert.equal(await agent.results(), "timeout");
+  pass(200);
   calls[0].end();
   assert.equal((await stream).code, OK);
   assert.deepEqual(
@@ -151,9 +154,11 @@ test("an interrupted call counts only if its caller was waiting", async (context
     const { guarded, calls } = await start(context, client);
     const running = guarded(kind, "quiet", settings);
     await until(() => calls.length > 0);
+    await elapse(10);
     running.call.cancel();
     assert.equal((await running).code, CANCELLED);
-    assert.equal((await guarded(kind, "quiet", { ...settings, deadline: soon() })).code, DEADLINE_EXCEEDED);
+    const send = (ms) => guarded(kind, "quiet", { ...settings, deadline: Date.now() + ms });
+    assert.equal((await withTimeout(send, () => calls.length > 1 && elapse(300, true))).code, DEADLINE_EXCEEDED);
     assert.deepEqual(
       client.outcomes("pay").map(({ result }) => result),
       results,
@@ -165,7 +170,7 @@ test("an interrupted call counts only if its caller was waiting", async (context
 test("a reset at the deadline is a timeout", async (context) => {
   const client = new FakeClient();
   const { guarded, calls } = await start(context, client);
-  const deadline = Date.now() + 60_000;
+  const deadline = Date.now() + HOUR_MS;
   const running = guarded("server", "quiet", { deadline });
   await until(() => calls.length > 0);
   context.mock.method(Date, "now", () => deadline);
@@ -174,6 +179,7 @@ test("a reset at the deadline is a timeout", async (context) => {
 });
 
 test("a stream that has responded succeeds when it is cancelled or stays open", async (context) => {
+  useExactTime(context);
   const agent = await startAgent(context);
   const { guarded } = await start(context, agent.client);
   for (const kind of STREAMS) {
@@ -181,11 +187,11 @@ test("a stream that has responded succeeds when it is cancelled or stays open", 
     call.on("metadata", () => call.cancel());
     assert.equal(await agent.results(), "success");
   }
-  const began = performance.now();
-  await once(guarded("bidi", "open").call, "metadata");
-  const respondedMs = performance.now() - began;
-  const [{ result, tookMs }] = await agent.reports();
-  assert.ok(result === "success" && tookMs <= respondedMs, `${result} in ${tookMs} ms`);
+  const { call } = guarded("bidi", "open");
+  pass(7);
+  await once(call, "metadata");
+  const [{ result, tookMs }] = await agent.reports(1, passUntil);
+  assert.deepEqual([result, tookMs], ["success", 7]);
 });
 
 test("a silent stream is in flight only if its method usually responds", async (context) => {
@@ -200,30 +206,35 @@ test("a silent stream is in flight only if its method usually responds", async (
 
 test("calls wait for a permit until their deadline or cancellation", async (context) => {
   const agent = await startAgent(context, { permits: "required" });
-  const { guarded, calls } = await start(context, agent.client, { waitMs: 60_000 });
+  const { guarded, calls } = await start(context, agent.client, { waitMs: HOUR_MS });
   const allow = refuse(agent);
   const parentUntil = (deadline) => Object.assign(new EventEmitter(), { getDeadline: () => deadline });
   const parent = parentUntil(Infinity);
   const patient = KINDS.map((kind) => guarded(kind, kind));
   const cancelled = [guarded("bidi", "0"), guarded("unary", "0", { parent })];
   for (const settings of [{ deadline: 1 }, { deadline: new Date(soon()) }, { parent: parentUntil(soon() + 100) }])
-    assert.equal((await guarded("unary", "0", settings)).code, DEADLINE_EXCEEDED);
+    assert.equal((await passDuring(guarded("unary", "0", settings))).code, DEADLINE_EXCEEDED);
   cancelled[0].call.cancel();
   parent.emit("cancelled");
   for (const running of cancelled) assert.equal((await running).code, CANCELLED);
   assert.deepEqual([calls.length, parent.listenerCount("cancelled")], [0, 0]);
   allow();
-  assert.deepEqual((await Promise.all(patient)).map(orThrow), KINDS);
+  assert.deepEqual((await passDuring(Promise.all(patient))).map(orThrow), KINDS);
   assert.equal(await agent.results(4), "success,success,success,success");
 });
 
 test("a deadline after a wait is no timeout of the service", async (context) => {
-  const agent = await startAgent(context, { permits: "required", waitMs: 60_000 });
-  const { guarded } = await start(context, agent.client);
+  const agent = await startAgent(context, { permits: "required", waitMs: HOUR_MS });
+  const { guarded, calls } = await start(context, agent.client);
   const allow = refuse(agent);
-  const running = guarded("unary", "quiet", { deadline: Date.now() + 1500 });
-  await agent.client.flush().then(allow);
-  assert.deepEqual([(await running).code, await agent.results()], [DEADLINE_EXCEEDED, "abandoned"]);
+  const send = async (ms) => {
+    const running = guarded("unary", "quiet", { deadline: Date.now() + ms });
+    await agent.client.flush().then(allow);
+    await passUntil(() => calls.length > 0);
+    return running;
+  };
+  const { code } = await withTimeout(send, () => calls.length > 0 && elapse(10, true));
+  assert.deepEqual([code, await agent.results()], [DEADLINE_EXCEEDED, "abandoned"]);
 });
 
 test("a closed channel returns the permit, and later calls throw as usual", async (context) => {
@@ -251,7 +262,7 @@ const startingInNextTick = (options, nextCall) =>
 const listing = (codes) => (options, nextCall) =>
   new grpc.InterceptingCall(nextCall(options), {
     start: (metadata, listener, next) =>
-      next(metadata, { onReceiveStatus: (status, pass) => [codes.push(status.code), pass(status)] }),
+      next(metadata, { onReceiveStatus: (status, forward) => [codes.push(status.code), forward(status)] }),
   });
 
 for (const [mode, options] of Object.entries(MODES)) {

@@ -2,11 +2,12 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { setTimeout as sleep } from "node:timers/promises";
 
 import { FakeClient } from "breakerd";
 
+import { elapse } from "../clock.mjs";
 import { startAgent } from "../support.mjs";
+import { HOUR_MS, turns } from "../until.mjs";
 
 const OPEN = "pay\topen\tfailure_rate\town\t\tdown";
 const down = () => Promise.reject(Object.assign(new Error("down"), { code: "down" }));
@@ -34,7 +35,7 @@ test("an outer permit outlasts a trip for ten failures in a row", async (context
 
 test("an inner job neither waits for a slot nor retries, but obeys an operator", async (context) => {
   const { pay, client, send, verbs, forceOpen } = await startAgent(context, { permits: "required" });
-  const job = client.service("pay", { waitMs: 60_000 });
+  const job = client.service("pay", { waitMs: HOUR_MS });
   await pay.guard(async () => {
     const { acquire } = verbs;
     verbs.acquire = () => send("rejected\t0\tpay\tclosed\tmax_concurrent");
@@ -67,11 +68,11 @@ test("the local breaker excuses a full pool only while the service answers", asy
   const full = () => Promise.reject(new Error("Queue limit reached."));
   await pay.state();
   const waiting = pay.guard(() =>
-    sleep(1)
+    turns()
       .then(() => answered)
       .then(full),
   );
-  const answered = pay.guard(() => sleep(20));
+  const answered = pay.guard(() => elapse(20));
   await assert.rejects(waiting);
   assert.equal(await pay.state(), "closed");
   await assert.rejects(pay.guard(full));

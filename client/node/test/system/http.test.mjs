@@ -1,20 +1,22 @@
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { test } from "node:test";
-import { setImmediate as nextTurn } from "node:timers/promises";
 
 import { FakeClient, guardFetch, guardRoute } from "breakerd";
 import express from "express";
+
+import "../clock.mjs";
+import { HOUR_MS, until } from "../until.mjs";
 
 async function start(context, routes) {
   const [fake, app] = [new FakeClient(), express().set("env", "test")];
   routes(app, fake);
   const server = app.listen(0, "127.0.0.1");
+  server.keepAliveTimeout = HOUR_MS;
   context.after(() => server.close().closeAllConnections());
   await once(server, "listening");
   const results = async (count) => {
-    for (const deadline = Date.now() + 20_000; fake.outcomes("pay").length < count && Date.now() < deadline;)
-      await nextTurn();
+    await until(() => fake.outcomes("pay").length >= count);
     return fake.outcomes("pay").map(({ result }) => result);
   };
   return { fake, results, url: `http://127.0.0.1:${server.address().port}` };
@@ -51,10 +53,11 @@ test("a rejected route falls back, or answers 503", async (context) => {
 });
 
 test("a response keeps its properties, and counts although nobody reads it", async (context) => {
+  const deadline = new AbortController();
   const { url, fake, results } = await start(context, (app) => {
     app.get("/moved", (request, response) => response.redirect("/size/9"));
     app.get("/size/:bytes", (request, response) => response.type("text").send("x".repeat(request.params.bytes)));
-    app.get("/hang", () => {});
+    app.get("/hang", () => deadline.abort(new DOMException("late", "TimeoutError")));
   });
   const get = guardFetch(fake, { name: () => "pay" });
   const response = (await get(new Request(`${url}/moved`))).clone();
@@ -65,7 +68,7 @@ test("a response keeps its properties, and counts although nobody reads it", asy
   assert.equal((await large.text()).length, 5_000_000);
 
   await assert.rejects(get(url, { method: "no method" }), TypeError);
-  await assert.rejects(get(`${url}/hang`, { signal: AbortSignal.timeout(20) }), { name: "TimeoutError" });
+  await assert.rejects(get(`${url}/hang`, { signal: deadline.signal }), { name: "TimeoutError" });
   assert.deepEqual(await results(3), ["success", "success", "timeout"]);
 });
 

@@ -5,7 +5,8 @@ import { once } from "node:events";
 import net from "node:net";
 import { test } from "node:test";
 
-import { startAgent, until } from "../support.mjs";
+import { passUntil } from "../clock.mjs";
+import { startAgent } from "../support.mjs";
 
 const WELCOME = "BRKD\x02\x80\0\0";
 const GREETINGS = {
@@ -26,7 +27,7 @@ for (const [name, greeting] of Object.entries(GREETINGS))
     });
     await once(old.listen(socket), "listening");
     const began = performance.now();
-    await until(() => pay.guard(() => received.length >= 4));
+    await passUntil(() => pay.guard(() => received.length >= 4));
     // Their pauses double from at least 50 ms.
     assert.ok(performance.now() - began >= 350);
     assert.deepEqual(received.slice(0, 4), [8, 8, 8, 8]);
@@ -35,7 +36,7 @@ for (const [name, greeting] of Object.entries(GREETINGS))
 
     await once(old.close(), "close");
     await listen();
-    await until(() => client.flush());
+    await passUntil(() => client.flush());
     await forceOpen();
     await assert.rejects(pay.guard(assert.fail), { state: "forced_open" });
   });

@@ -4,13 +4,15 @@ import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
 import { test } from "node:test";
 
+import { DEADLINE_MS } from "../until.mjs";
+
 /** Runs a function in a process that imitates the system, and returns its result. */
 function runOn(platform, program) {
   const source = `
     Object.defineProperty(process, "platform", { value: "${platform}" });
     if (process.platform === "win32") for (const name of ["getuid", "geteuid", "getgid", "getegid"]) delete process[name];
     (${program})().then((result) => console.log(JSON.stringify(result ?? null)));`;
-  const settings = { cwd: new URL("../..", import.meta.url), env: {}, timeout: 60_000 };
+  const settings = { cwd: new URL("../..", import.meta.url), env: {}, timeout: DEADLINE_MS };
   return JSON.parse(execFileSync(process.execPath, ["--eval", source], settings));
 }
 
@@ -22,7 +24,7 @@ async function makeCalls() {
   fake.openAfter("pay", 2);
   const clients = {
     plain: new Client({ logger }),
-    named: new Client({ logger, socket: "/nonexistent/agent.sock", deadlineMs: 20_000 }),
+    named: new Client({ logger, socket: "/nonexistent/agent.sock", deadlineMs: 3_600_000 }),
     local: new Client({ logger, localBreaker: { failures: 2, waitMs: 600_000 } }),
     fake,
   };

@@ -4,21 +4,21 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 
 import { startSite } from "../agent-support.mjs";
-import { startPods, stopClock } from "../balance-support.mjs";
-import { until } from "../support.mjs";
+import { startPods } from "../balance-support.mjs";
+import { elapse, pass, passDuring } from "../clock.mjs";
+import { until, withDeadline } from "../until.mjs";
 
 const turn = () => new Promise(setImmediate);
 
 /** Leaves an idle connection, which the server ends with this text at its next request. */
-async function forgetConnection(context, site, lastText = "") {
-  const advance = stopClock(context);
+async function forgetConnection(site, lastText = "") {
   await site.get().then(turn);
   const usual = site.handle;
   site.handle = (request) => {
     site.handle = usual;
     request.socket.end(lastText);
   };
-  advance(1000);
+  pass(1000);
 }
 
 const SITES = { fetch: (context, options) => startPods(context, "http", 1, options), agent: startSite };
@@ -26,21 +26,21 @@ const SITES = { fetch: (context, options) => startPods(context, "http", 1, optio
 for (const [adapter, start] of Object.entries(SITES)) {
   test(`${adapter}: an outer guard counts no dead connection, but runs its fallback`, async (context) => {
     const site = await start(context);
-    await forgetConnection(context, site);
+    await forgetConnection(site);
     assert.equal(await site.agent.pay.guard(() => site.get(), { fallback: () => "fallback" }), "fallback");
     assert.equal(await site.agent.results(2), "success,cancelled");
   });
 
   test(`${adapter}: a response that has begun on an idle connection counts`, async (context) => {
     const site = await start(context);
-    await forgetConnection(context, site, "HTTP/1.");
+    await forgetConnection(site, "HTTP/1.");
     await assert.rejects(site.get());
     assert.equal(await site.agent.results(2), "success,failure");
   });
 
   test(`${adapter}: the local breaker counts no dead connection`, async (context) => {
     const site = await start(context, { isAway: true, localBreaker: { failures: 1 } });
-    await forgetConnection(context, site);
+    await forgetConnection(site);
     await assert.rejects(site.get());
     assert.equal(await site.get(), "0");
   });
@@ -49,7 +49,7 @@ for (const [adapter, start] of Object.entries(SITES)) {
 test("a repeatable request gets its second attempt after a dead connection", async (context) => {
   const site = await startPods(context, "http", 1);
   site.fetch = site.guard({ repeatable: true });
-  await forgetConnection(context, site);
+  await forgetConnection(site);
   assert.equal(await site.get(), "0");
   assert.equal(await site.agent.results(3), "success,cancelled,success");
 });
@@ -65,9 +65,8 @@ test("an outer guard's queue timeout counts only behind an unanswered call", asy
     const first = site.get();
     await until(() => held);
     if (hasAnswer) await site.agent.reports(held.write("x") && 1);
-    await assert.rejects(
-      site.agent.pay.guard(({ signal }) => site.get("", { signal }), { signal: AbortSignal.timeout(100) }),
-    );
+    const send = (deadline) => site.agent.pay.guard(({ signal }) => site.get("", { signal }), { signal: deadline });
+    await assert.rejects(withDeadline(send, () => site.queued().length === 1 && elapse(100, true)));
     held.end();
     await first;
     const [{ result, kind: reported }] = await site.agent.reports(hasAnswer ? 1 : 2);
@@ -80,6 +79,6 @@ test("queued calls keep their workers", async (context) => {
   site.agent.verbs.pool = () => site.agent.send("limits\tpay\tenforce\t0");
   for (let call = 0; call < 30; call++) await site.get();
   site.handle = () => {};
-  const error = await Promise.race(Array.from({ length: 4 }, () => site.get().catch((failure) => failure)));
+  const error = await passDuring(Promise.race(Array.from({ length: 4 }, () => site.get().catch((failure) => failure))));
   assert.equal(error.cause.cause.code, "pool_full");
 });

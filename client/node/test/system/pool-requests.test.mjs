@@ -7,7 +7,9 @@ import { setImmediate as nextTurn } from "node:timers/promises";
 import { withRequest } from "breakerd";
 
 import { Scope } from "../../dist/pool/scope.js";
-import { startAgent, until } from "../support.mjs";
+import "../clock.mjs";
+import { startAgent } from "../support.mjs";
+import { HOUR_MS, until } from "../until.mjs";
 
 /** Starts a client that rejects no call to `pay` during a test. `running` has the functions that end its calls. */
 async function startPool(context, workers) {
@@ -78,7 +80,7 @@ test("nested guards, streams, waits and calls that outlive their scope keep it e
   const [scope, stream] = [new Scope(), client.service("pay/b").permit()];
   await scope.run(async () => {
     client.service("pay/a").guard(() => client.service("page").guard(() => hold("pay/b")));
-    client.service("pay/b", { waitMs: 60_000 }).guard(() => new Promise((end) => running.push(end)));
+    client.service("pay/b", { waitMs: HOUR_MS }).guard(() => new Promise((end) => running.push(end)));
     await stream.acquire();
     await until(() => running.length === 2);
   });

@@ -1,14 +1,15 @@
-// Calls that the agent holds with `pool_wait`.
+// Calls that the agent holds with `pool_wait`, and mock timers. The library has its real timers here.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
 
 import { guardFetch, guardRoute } from "breakerd";
 
-import { noTimerIsLeft, serve, startAgent, until } from "../support.mjs";
+import { noTimerIsLeft, serve, startAgent } from "../support.mjs";
+import { HOUR_MS, until } from "../until.mjs";
 
 async function startHolding(context, retryMicros = "") {
-  const agent = await startAgent(context, { permits: "required", timeoutMs: 60_000 });
+  const agent = await startAgent(context, { permits: "required", timeoutMs: HOUR_MS });
   const [{ acquire }, questions] = [agent.verbs, []];
   agent.verbs.acquire = (sampled) => {
     questions.push(sampled);
@@ -34,7 +35,7 @@ test("a held call keeps its worker and asks again unseen, also with mock timers"
 });
 
 test("a held call keeps the process alive until cancelled, and is not counted", async (context) => {
-  const { client, pay, pool, questions, results } = await startHolding(context, 60e6);
+  const { client, pay, pool, questions, results } = await startHolding(context, HOUR_MS * 1000);
   const handler = context.mock.fn();
   const { url } = await serve(context, (request, response) => guardRoute(pay)(request, response, handler));
   for (const start of [
@@ -64,4 +65,11 @@ test("a held call is allowed once the agent or the client is gone", async (conte
     assert.deepEqual([await call, agent.client.counters.unguarded], ["made", 1]);
     await noTimerIsLeft();
   }
+});
+
+test("mock timers do not stop the client", async (context) => {
+  const { pay, client } = await startAgent(context, { permits: "required" });
+  context.mock.timers.enable();
+  assert.deepEqual([await pay.guard(() => 7), await client.flush()], [7, true]);
+  context.mock.timers.reset();
 });

@@ -2,11 +2,13 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { setImmediate as nextTurn, setTimeout as sleep } from "node:timers/promises";
+import { setImmediate as nextTurn } from "node:timers/promises";
 
 import { Client } from "breakerd";
 
-import { noTimerIsLeft, startAgent, until } from "../support.mjs";
+import { elapse, passDuring, passUntil } from "../clock.mjs";
+import { noTimerIsLeft, startAgent } from "../support.mjs";
+import { until } from "../until.mjs";
 
 /** Starts a client with four workers, of which `pay` gets three. `running` has the functions that end its calls. */
 async function startPool(context, options) {
@@ -22,7 +24,7 @@ test("the pool follows the last limits, and reports its rejections", async (cont
   verbs.pool = (...fields) => reports.push(fields.slice(0, 7).join());
   for (let call = 0; call < 3; call++) hold();
   const reason = "slow calls hold 3 of 4 workers, and the rest are reserved";
-  await assert.rejects(hold(), {
+  await assert.rejects(passDuring(hold()), {
     code: "pool_full",
     state: "closed",
     evidence: "own",
@@ -65,7 +67,7 @@ test("the pool's queue allows cancelling, alternates names and releases a settle
   assert.deepEqual([pool.total, pool.waiting], [11, 5]);
   call("a");
   assert.deepEqual([pool.total, pool.waiting], [11, 6]);
-  await until(() => pool.waiting === 0);
+  await passUntil(() => pool.waiting === 0);
   assert.deepEqual([pool.total, pool.waiting], [17, 0]);
   await noTimerIsLeft();
 });
@@ -76,13 +78,13 @@ test("a new service awaits, adopts and reports the agent's first limits", async 
     for (let call = 0; call < 4; call++) client.service("new").guard(() => new Promise(() => {}));
     assert.equal(pool.waiting, 1);
     if (line) client.agent.receive(line.split(" "));
-    else await until(() => pool.waiting === 0);
+    else await passUntil(() => pool.waiting === 0);
     assert.equal(pool.total, 4);
     if (!learned) continue;
     client.agent.receive("limits new off 0 99 1 1".split(" "));
     const reports = [];
     verbs.pool = (...fields) => reports.push(fields.join());
-    await until(() => reports.includes(`4,option,0,0,4,0,0,${learned}`));
+    await passUntil(() => reports.includes(`4,option,0,0,4,0,0,${learned}`));
   }
 });
 
@@ -178,7 +180,7 @@ async function lockOrders(context) {
 
 test("a locked name is rejected while another of its pool answers", async (context) => {
   const { client, products, unlock, orders, pool } = await lockOrders(context);
-  await until(() => products.guard(nextTurn).then(() => pool.waiting === 0));
+  await passUntil(() => products.guard(nextTurn).then(() => pool.waiting === 0));
   unlock();
   const reason = "slow calls hold 7 of 10 connections, and the rest are reserved";
   assert.deepEqual(await Promise.all(orders), [...Array(7).fill("ok"), ...Array(13).fill(reason)]);
@@ -189,7 +191,7 @@ test("a locked name is rejected while another of its pool answers", async (conte
 test("a restart that the service's pool rides out loses no call", async (context) => {
   const { unlock, query, orders, pool } = await lockOrders(context);
   const reads = Array(20).fill("db/products").map(query);
-  await sleep(1000);
+  await elapse(1000);
   assert.deepEqual([pool.total, pool.waiting], [9, 31]);
   unlock();
   assert.deepEqual(await Promise.all([...orders, ...reads]), Array(40).fill("ok"));

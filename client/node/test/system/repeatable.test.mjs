@@ -3,15 +3,14 @@
 import assert from "node:assert/strict";
 import { AsyncLocalStorage } from "node:async_hooks";
 import { getEventListeners } from "node:events";
-import { performance } from "node:perf_hooks";
 import { test } from "node:test";
-import { setTimeout as sleep } from "node:timers/promises";
 
 import { FakeClient } from "breakerd";
 import pRetry from "p-retry";
 
-import { Lateness } from "../../dist/repeat/lateness.js";
-import { MODES, noTimerIsLeft, startAgent, until } from "../support.mjs";
+import { elapse, passDuring, passUntil } from "../clock.mjs";
+import { MODES, noTimerIsLeft, startAgent } from "../support.mjs";
+import { until } from "../until.mjs";
 
 const echo = (instance) => instance;
 const refuse = (instance) => Promise.reject(new Error(instance));
@@ -32,12 +31,9 @@ function held() {
   return behaviour;
 }
 
-/** Makes calls late after 10 ms, however busy the machine is. */
-async function teach(context, service) {
-  const now = performance.now();
-  const clock = context.mock.method(performance, "now", () => now);
+/** Makes calls late after 10 ms. */
+async function teach(service) {
   for (let call = 0; call < 10; call++) await inOrder(service, [echo]);
-  clock.mock.restore();
 }
 
 /** Starts an agent whose lines have spaces for tabs. */
@@ -45,7 +41,7 @@ async function start(context, { weights = "weights pay 0 0 0", isTaught, ...opti
   const agent = await startAgent(context, options);
   const push = (lines) => (agent.send(lines.replaceAll(" ", "\t")), agent.client.flush());
   agent.verbs.choosing = () => push(weights);
-  if (isTaught) await teach(context, agent.pay).then(() => agent.reports(10));
+  if (isTaught) await teach(agent.pay).then(() => agent.reports(10));
   agent.received.length = 0;
   const lines = (pattern) =>
     agent.client
@@ -53,19 +49,6 @@ async function start(context, { weights = "weights pay 0 0 0", isTaught, ...opti
       .then(() => agent.received.flatMap((line) => line.replaceAll("\t", " ").match(pattern)?.[0] ?? []));
   return { ...agent, push, lines, repeats: () => lines(/(?<=^repeated pay ).*/), call: inOrder.bind(null, agent.pay) };
 }
-
-test("late follows the last hundred answers, and wins earn credit", () => {
-  const lateness = new Lateness();
-  const answer = (calls, ms) => Array.from({ length: calls }, () => lateness.recordSuccess(ms)) && lateness.lateMs;
-  assert.deepEqual(
-    [answer(9, 20), answer(1, 900), answer(9, 40), answer(1, 40), answer(100, 1)],
-    [Infinity, 30, 30, 60, 10],
-  );
-  const spendAll = () => (lateness.hasCredit ? (lateness.spend(), 1 + spendAll()) : 0);
-  assert.deepEqual([spendAll(), answer(49, 1) && spendAll(), answer(1, 1) && spendAll()], [5, 0, 1]);
-  lateness.recordWin();
-  assert.equal(spendAll(), 3);
-});
 
 for (const [mode, options] of Object.entries(MODES)) {
   test(`${mode}: a failure gets one more attempt, and only with the option`, async (context) => {
@@ -88,7 +71,7 @@ for (const [mode, options] of Object.entries(MODES)) {
       const behaviours = [slow, (name, { signal }) => [trace.getStore(), signal]].map((each) =>
         wrap("around a guard", each),
       );
-      const [span, signal] = await trace.run("span", wrap("inside a guard", call), behaviours);
+      const [span, signal] = await passDuring(trace.run("span", wrap("inside a guard", call), behaviours));
       assert.deepEqual([span, signal.aborted, slow.signal.aborted], ["span", false, true]);
       assert.equal(await results(2), "success,cancelled");
       slow.resolve(response);
@@ -122,7 +105,7 @@ test("only a success of the second attempt ends the first", async (context) => {
   for (const unserved of [refuse, () => respond(404), () => pay.guard(() => respond(500)).then(String)]) {
     const [first, second] = [held(), context.mock.fn(unserved)];
     const result = call([first, second]);
-    await until(() => second.mock.callCount());
+    await passUntil(() => second.mock.callCount());
     first.resolve("a");
     assert.equal(await result, "a");
   }
@@ -132,7 +115,7 @@ test("only a success of the second attempt ends the first", async (context) => {
   ]) {
     const [first, second] = [held(), held()];
     const result = call([first, second]);
-    await until(() => second.signal);
+    await passUntil(() => second.signal);
     first[end]("a");
     setImmediate(second.resolve, "b");
     assert.deepEqual([await result, second.signal.aborted], [expected, expected === "a"]);
@@ -147,7 +130,7 @@ test("the caller's deadline covers both attempts, and the policy's timeout each"
   await call([refuse, echo], { signal: deadline.signal }).then(() => results(2));
   assert.equal(getEventListeners(deadline.signal, "abort").length, 0);
   const result = call([hang, second], { ...described, signal: deadline.signal });
-  await until(() => second.signal);
+  await passUntil(() => second.signal);
   deadline.abort(new DOMException("time", "TimeoutError"));
   assert.deepEqual([await result, second.signal.aborted, await results(2)], ["lost time", true, "timeout,cancelled"]);
 
@@ -157,7 +140,7 @@ test("the caller's deadline covers both attempts, and the policy's timeout each"
   });
 
   const [limited, first, dispose] = [await start(context, { timeoutMs: 20 }), held(), context.mock.fn(refuse)];
-  assert.equal(await limited.call([first, echo]), "b");
+  assert.equal(await passDuring(limited.call([first, echo])), "b");
   first.resolve({ [Symbol.asyncDispose]: dispose });
   await until(() => dispose.mock.callCount());
 });
@@ -181,10 +164,10 @@ test("a second attempt needs another usable instance, and no spreading", async (
 test("the trial of a failing entry is never late, unlike an earlier call", async (context) => {
   const weights = "weight pay a 1000000 1 0\nweights pay 0 0 0";
   const { call, push, repeats } = await start(context, { weights, isTaught: true });
-  assert.deepEqual([await call([() => sleep(100, "a"), echo]), await call([refuse, echo])], ["a", "b"]);
+  assert.deepEqual([await call([() => elapse(100, "a"), echo]), await call([refuse, echo])], ["a", "b"]);
   // Spreading denies a second attempt until the entry is failing.
   await push("weights pay 0 0 1000000");
-  assert.equal(await call([() => push(weights).then(hang), echo]), "b");
+  assert.equal(await passDuring(call([() => push(weights).then(hang), echo])), "b");
   assert.deepEqual(await repeats(), ["failed 1", "late 1"]);
 });
 
@@ -205,8 +188,6 @@ test("second attempts share the retry budget and earn none, also in a job", asyn
 
 test("quick failures earn further attempts while those succeed", async (context) => {
   const { call } = await start(context);
-  const now = performance.now();
-  context.mock.method(performance, "now", () => now);
   for (let request = 0; request < 40; request++) assert.equal(await call([refuse, echo]), "b");
 });
 
@@ -214,9 +195,9 @@ test("attempts for lateness stop when they do not win", async (context) => {
   const { call, repeats } = await start(context, { isTaught: true });
   for (let request = 0; request < 5; request++) {
     const first = held();
-    await call([first, () => hang(first.resolve())]);
+    await passDuring(call([first, () => hang(first.resolve())]));
   }
-  assert.equal(await call([() => sleep(60, "a"), echo]), "a");
+  assert.equal(await call([() => elapse(60, "a"), echo]), "a");
   assert.equal((await repeats()).length, 5);
 });
 
@@ -224,20 +205,15 @@ test("calls during recovery are not repeated, and a refused second attempt asks 
   const { call, push } = await start(context, { isTaught: true });
   const decide = (state, mayRetry = 1) => push(`decision pay d 1000000 0 ${mayRetry} none 1  ${state}`);
   await decide("closed", 0);
-  assert.equal(await call([() => sleep(40, "a"), echo]), "a");
+  assert.equal(await call([() => elapse(40, "a"), echo]), "a");
   assert.equal(await call([() => decide("ramping").then(() => refuse("a")), echo], described), "lost a");
   assert.equal(await call([() => decide("closed").then(() => refuse("a")), echo], described), "lost a");
   await decide("closed", 0);
-  assert.equal(
-    await call([
-      () =>
-        sleep(30)
-          .then(() => decide("closed"))
-          .then(hang),
-      echo,
-    ]),
-    "b",
-  );
+  const allowLater = () =>
+    elapse(30)
+      .then(() => decide("closed"))
+      .then(hang);
+  assert.equal(await passDuring(call([allowLater, echo])), "b");
 });
 
 test("a refused permit is silent, and costs no budget", async (context) => {
@@ -259,32 +235,35 @@ test("a permit that arrives after the first answer is returned", async (context)
   const { call, verbs, results, repeats } = await start(context, { permits: "required", isTaught: true });
   const [{ acquire }, first] = [verbs, held()];
   verbs.acquire = (share, wait) => acquire(wait && first.resolve("a"));
-  assert.deepEqual([await call([first, echo]), await results(2), await repeats()], ["a", "success,cancelled", []]);
+  assert.deepEqual(
+    [await passDuring(call([first, echo])), await results(2), await repeats()],
+    ["a", "success,cancelled", []],
+  );
 });
 
 test("a second attempt does not wait for a full pool", async (context) => {
   const { client, call } = await start(context, { isTaught: true });
   client.service("pay", { pool: 1 });
-  assert.deepEqual([await call([() => sleep(50, "a"), echo]), await call([refuse, echo])], ["a", "b"]);
+  assert.deepEqual([await call([() => elapse(50, "a"), echo]), await call([refuse, echo])], ["a", "b"]);
 });
 
 test("without an agent, a frozen instance is left", async (context) => {
   const [{ pay, call }, frozen] = [await start(context, { isAway: true, localBreaker: true }), context.mock.fn(hang)];
-  await teach(context, pay);
-  for (let request = 0; request < 8; request++) assert.equal(await call([frozen, echo]), "b");
+  await teach(pay);
+  for (let request = 0; request < 8; request++) assert.equal(await passDuring(call([frozen, echo])), "b");
   assert.equal(frozen.mock.callCount(), 5);
 });
 
-test("a policy's fallback sees only the attempt that the caller gets", async (context) => {
+test("a policy's fallback sees only the attempt that the caller gets", async () => {
   const client = new FakeClient();
   const [pay, first] = [client.service("pay"), held()];
   const cached = (behaviours) => pay.guardWithPolicy("key", () => inOrder(pay, behaviours));
   client.cacheResponses("pay", 60_000);
-  await teach(context, pay);
-  await cached([hang, echo]);
+  await teach(pay);
+  await passDuring(cached([hang, echo]));
   const reset = () => Promise.reject(Object.assign(new Error("reset"), { code: "ECONNRESET" }));
   assert.equal((await cached([reset, reset])).value, "b");
-  assert.deepEqual(await cached([first, () => refuse(setImmediate(first.resolve, "a"))]), {
+  assert.deepEqual(await passDuring(cached([first, () => refuse(setImmediate(first.resolve, "a"))])), {
     source: "fresh",
     value: "a",
   });

@@ -1,39 +1,17 @@
-// Earned retries: the rule by the vectors that all libraries share, and its use with p-retry.
+// Earned retries with p-retry.
 
 import assert from "node:assert/strict";
-import { readFileSync } from "node:fs";
 import { test } from "node:test";
 import { setImmediate as nextTurn } from "node:timers/promises";
 
 import { guardFetch } from "breakerd";
 import pRetry from "p-retry";
 
-import { EarnedRetries } from "../../dist/repeat/earned-retries.js";
+import { pass, useExactTime } from "../clock.mjs";
 import { startAgent } from "../support.mjs";
 
-const { cases } = JSON.parse(readFileSync(new URL("../../../../tests/data/retry_vectors.json", import.meta.url)));
-assert.ok(cases.length > 0);
-
-for (const { name, steps } of cases) {
-  test(name, () => {
-    const earned = new EarnedRetries();
-    for (const { event, times, may_retry: mayRetry, allowed, balance, score, run } of steps) {
-      for (let done = 0; done < times; done++) {
-        if (event === "spend") assert.equal(earned.spend(mayRetry), allowed);
-        else if (event.startsWith("retry_")) earned.recordRetry(event === "retry_success");
-        else earned.recordCall({ result: event });
-      }
-      assert.deepEqual({ ...earned }, { balance, score, run });
-    }
-  });
-}
-
-/** Starts an agent that allows no retries. Time passes only by `clock.now`, so load makes no failure slow. */
-async function start(context) {
-  const clock = { now: Math.ceil(performance.now()) };
-  context.mock.method(performance, "now", () => clock.now);
-  return { ...(await startAgent(context, { mayRetry: 0 })), clock };
-}
+/** Starts an agent that allows no retries. */
+const start = (context) => startAgent(context, { mayRetry: 0 });
 
 async function respond(status) {
   await nextTurn();
@@ -71,18 +49,22 @@ test("a shared predicate earns retries", async (context) => {
   const shouldRetry = pay.shouldRetry();
   const request = () => retriesOf((number) => pay.guard(() => respond(number > 1 ? 200 : 500)), shouldRetry);
   assert.deepEqual([await request(), await request()], [1, 0]);
-  for (let round = 0; round < 20; round++) assert.deepEqual(await Promise.all([request(), request()]), [1, 1]);
+  for (let round = 0; round < 20; round++) {
+    assert.deepEqual(await Promise.all([request(), request()]), [1, 1]);
+    // Successful retries count once they are confirmed.
+    pass(1);
+  }
 });
 
 test("the caller's other successes do not keep the retries of a failing route alive", async (context) => {
-  const { pay, clock } = await start(context);
+  const { pay } = await start(context);
   let retries = 0;
   for (let round = 0; round < 100; round++) {
     const predicate = pay.shouldRetry();
     const shouldRetry = async (attempt) => {
       const isAllowed = await predicate(attempt);
       await pay.guard(() => respond(200));
-      clock.now += 4000;
+      pass(4000);
       return isAllowed;
     };
     retries += await retriesOf(() => pay.guard(() => respond(500)), shouldRetry);
@@ -91,8 +73,9 @@ test("the caller's other successes do not keep the retries of a failing route al
 });
 
 test("a retry is earned only for a quick failure of a closed service", async (context) => {
-  const { pay, client, clock, send } = await start(context);
-  const call = (status, ms) => pay.guard(() => ((clock.now += ms), respond(status)));
+  useExactTime(context);
+  const { pay, client, send } = await start(context);
+  const call = (status, ms) => pay.guard(() => (pass(ms), respond(status)));
   const request = (ms) => retriesOf(() => call(500, ms), pay.shouldRetry());
   assert.deepEqual([await request(251), await request(250)], [0, 1]);
   await call(200, 200);

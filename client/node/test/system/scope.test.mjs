@@ -10,7 +10,9 @@ import { test } from "node:test";
 import { guardFetch, RejectedError, requestScope, withRequest } from "breakerd";
 import express from "express";
 
-import { serve, startAgent, until } from "../support.mjs";
+import { pass, passUntil, useExactTime } from "../clock.mjs";
+import { serve, startAgent } from "../support.mjs";
+import { HOUR_MS, until } from "../until.mjs";
 
 const REJECTION = "pay\thalf_open\tprobing\town\t\tprobing";
 const succeed = () => true;
@@ -34,16 +36,15 @@ async function startRecovery(context) {
 }
 
 test("a call states the longest answered prefix and its age, for 30 s", async (context) => {
+  useExactTime(context);
   const { pay, call, asked } = await startRecovery(context);
-  let now = Math.ceil(performance.now());
-  context.mock.method(performance, "now", () => now);
   await withRequest(async () => {
-    for (const name of ["pay/a/b", "pay/c", "pay/a/d", "pay/a/b"]) await call(name).then(() => (now += 2));
+    for (const name of ["pay/a/b", "pay/c", "pay/a/d", "pay/a/b"]) await call(name).then(() => pass(2));
     const lines = asked.map((fields) => Object.values(fields).join());
     assert.deepEqual(lines, ["0,,", "0,1,2000", "0,2,4000", "0,3,6000"]);
-    now += 29_990;
+    pass(29_990);
     assert.equal(await isAllowed(pay), true);
-    now += 3;
+    pass(3);
     assert.equal(await isAllowed(pay), false);
   });
 });
@@ -102,9 +103,9 @@ test("an inner scope joins, and work that outlives its request leaves", async (c
 
 test("a continuing call does not queue behind new requests", async (context) => {
   const { client, begin, asked } = await startRecovery(context);
-  const job = client.service("pay", { waitMs: 20_000 });
+  const job = client.service("pay", { waitMs: HOUR_MS });
   const waiting = assert.rejects(job.guard(succeed), RejectedError);
-  await until(() => asked.length > 1);
+  await passUntil(() => asked.length > 1);
   const isFirst = withRequest(() => begin().then(() => isAllowed(job)));
   assert.equal(await Promise.race([isFirst, waiting]), true);
   await client.close();

@@ -3,7 +3,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 
-import { startAgent, until } from "../support.mjs";
+import { passUntil } from "../clock.mjs";
+import { startAgent } from "../support.mjs";
 
 const served = ({ received }) => received.filter((line) => line.startsWith("serves\t")).map((line) => line.slice(7));
 
@@ -14,6 +15,6 @@ test("each connection gets the first 64 valid names once", async (context) => {
   await agent.client.flush();
   assert.deepEqual(served(agent), names);
   agent.disconnect();
-  await until(() => served(agent).length >= 128);
+  await passUntil(() => served(agent).length >= 128);
   assert.deepEqual(served(agent), [...names, ...names]);
 });

@@ -8,9 +8,10 @@ import { text } from "node:stream/consumers";
 import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 
-import { FakeClient, RejectedError } from "breakerd";
+import { Client, FakeClient, RejectedError } from "breakerd";
 
-import { MODES, noTimerIsLeft, startAgent, until } from "../support.mjs";
+import { elapse, pass, passUntil, useExactTime } from "../clock.mjs";
+import { MODES, noTimerIsLeft, startAgent } from "../support.mjs";
 
 const storage = new AsyncLocalStorage();
 const BUG = Object.freeze(new Error("bug"));
@@ -61,23 +62,7 @@ for (const [how, mode] of Object.entries(MODES)) {
 test("the policy's timeout does not end what a call has returned", async (context) => {
   const { pay } = await startAgent(context, { timeoutMs: 5 });
   const rows = await pay.guard(({ signal }) => Readable.from("rows", { signal }));
-  assert.equal(await text(await sleep(20, rows)), "rows");
-});
-
-test("a function's own deadline is a timeout, and an early abort is not", async () => {
-  const fake = new FakeClient();
-  const call = (work) => fake.service("pay").guard(work, { fallback: () => "later" });
-  const abort = rejects(AbortSignal.abort().reason);
-  await call(() => {});
-  await assert.rejects(call(abort), { name: "AbortError" });
-  assert.equal(await call(() => sleep(500).then(abort)), "later");
-  assert.equal(
-    fake
-      .outcomes("pay")
-      .map(({ result }) => result)
-      .join(),
-    "success,abandoned,timeout",
-  );
+  assert.equal(await text(await elapse(20, rows)), "rows");
 });
 
 test("a faulty classify affects only its call, and is logged once", async (context) => {
@@ -115,36 +100,8 @@ test("a returning agent gets no failures that a success has outdated", async (co
   const agent = await startAgent(context, { isAway: true });
   for (const call of [fail, fail, () => {}, fail]) await agent.pay.guard(call).catch(() => {});
   await agent.listen();
-  await until(() => agent.client.flush());
+  await passUntil(() => agent.client.flush());
   assert.deepEqual([await agent.results(2), agent.client.counters.outcomesLost], ["success,failure", 2]);
-});
-
-test("mock timers do not stop the client", { timeout: 20_000 }, async (context) => {
-  const { pay, client } = await startAgent(context, { permits: "required" });
-  context.mock.timers.enable();
-  assert.deepEqual([await pay.guard(() => 7), await client.flush()], [7, true]);
-  context.mock.timers.reset();
-});
-
-test("the fake rejects the names that the agent rejects", () => {
-  const fake = new FakeClient();
-  for (const name of [
-    "",
-    "GET /users",
-    "/api",
-    "http://a",
-    "a/b/c/d/e",
-    "a*",
-    "ö".repeat(101),
-    "a\u200db",
-    "a\n",
-    "\ufdd0",
-  ]) {
-    assert.throws(() => fake.service(name), RangeError, name);
-    assert.throws(() => fake.openBreaker(name), RangeError, name);
-  }
-  for (const name of ["a/b/c/[::1]:80", "outbound|80||pay", "ö".repeat(100), "\u2764\ufe0f", "\u06cc\u200c\u062e"])
-    assert.equal(fake.service(name).name, name);
 });
 
 test("a busy service finds its first inner guards", async (context) => {
@@ -173,17 +130,16 @@ test("a busy service does not take the context from another service's call", asy
 });
 
 test("the retry hint counts down, and the first call after it asks the agent", async (context) => {
+  useExactTime(context);
   const { client, pay, send, verbs } = await startAgent(context);
-  let now = Math.ceil(performance.now());
-  context.mock.method(performance, "now", () => now);
   verbs.acquire = () => send("rejected\t0\tpay\thalf_open\tprobes_out\town\t\tprobing");
   send("decision\tpay\tf\t0\t\t0\tnone\t0\tpay\topen\tfailure_rate\town\t500000\tdown");
   await client.flush();
   // The first call after a permit always asks.
   await assert.rejects(pay.guard(Date));
-  now += 200;
+  pass(200);
   await assert.rejects(pay.guard(Date), { code: "failure_rate", retryAfterMs: 300 });
-  now += 300;
+  pass(300);
   await assert.rejects(pay.guard(Date), { code: "probes_out" });
   await assert.rejects(pay.guard(Date), { code: "failure_rate", retryAfterMs: 0 });
 });
@@ -205,4 +161,19 @@ test("a refused name is logged once, and is no outage", async (context) => {
   for (let call = 0; call < 30; call++) assert.equal(await client.service("stock").guard(() => call), call);
   assert.deepEqual(warnings, ['breakerd does not guard "stock": the service is not listed']);
   assert.equal(client.counters.unguarded, 30);
+});
+
+test("unsent outcomes are bounded", async () => {
+  const client = new Client({ socket: "/nonexistent/agent.sock", logger: { warn() {} } });
+  for (let made = 0; made < 20_000; made++) await client.service("pay").guard(() => ({ status: 500, headers: {} }));
+  assert.equal(client.counters.unguarded, 20_000);
+  assert.ok(client.counters.outcomesLost >= 20_000 - 16_384);
+  await client.close();
+});
+
+test("an inner guard shares the permit of a busy service", async (context) => {
+  const agent = await startAgent(context);
+  for (let made = 0; made < 2000; made++) await agent.pay.guard(() => {});
+  await agent.pay.guard(() => Promise.resolve().then(() => agent.pay.guard(() => {})));
+  assert.equal((await agent.reports(2001)).length, 2001);
 });

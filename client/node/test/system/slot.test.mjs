@@ -5,7 +5,9 @@ import { AsyncResource } from "node:async_hooks";
 import { test } from "node:test";
 import { setImmediate as nextTurn } from "node:timers/promises";
 
-import { startAgent, until } from "../support.mjs";
+import { passDuring } from "../clock.mjs";
+import { startAgent } from "../support.mjs";
+import { HOUR_MS, until } from "../until.mjs";
 
 /** Returns a service whose agent has left `max_concurrent: 1` behind. */
 async function withOneSlot(context, waitMs) {
@@ -48,7 +50,7 @@ test("after a failed inner call, only the rollback gets the slot", async (contex
 });
 
 test("nested waiters take turns in one slot", async (context) => {
-  const pay = await withOneSlot(context, 20_000);
+  const pay = await withOneSlot(context, HOUR_MS);
   let running = 0;
   const fanOut = async (levels) => {
     if (levels > 0) return Promise.all([0, 1, 2].map(() => pay.guard(() => fanOut(levels - 1))));
@@ -56,5 +58,5 @@ test("nested waiters take turns in one slot", async (context) => {
     await nextTurn();
     running--;
   };
-  await fanOut(3);
+  await passDuring(fanOut(3));
 });

@@ -4,17 +4,17 @@ import assert from "node:assert/strict";
 import { once } from "node:events";
 import { PassThrough, pipeline } from "node:stream";
 import { describe, test } from "node:test";
-import { setTimeout as sleep } from "node:timers/promises";
 
 import { guardFetch } from "breakerd";
 
 import { CLIENTS, startSite } from "../agent-support.mjs";
-import { stopClock } from "../balance-support.mjs";
-import { MODES, settled, until } from "../support.mjs";
+import { elapse, pass, useExactTime } from "../clock.mjs";
+import { MODES, settled } from "../support.mjs";
+import { turns, until } from "../until.mjs";
 
 const DEADLINE = new DOMException("late", "TimeoutError");
-/** Longer than the interval at which streams are reviewed. */
-const REVIEW_MS = 150;
+/** The interval at which streams are reviewed. */
+const REVIEW_MS = 100;
 
 const viaFetch = (balance) => async (site, signal) =>
   (await guardFetch(site.agent.client, { fetch, name: () => "pay", balance })(site.url, { signal })).body;
@@ -28,11 +28,11 @@ const ADAPTERS = {
     (await CLIENTS.axios(site.url, site.pool, { stream: true, signal })).on("error", () => {}),
 };
 
-/** Starts a service that has completed this many streams. The clock moves only with `pass`. */
+/** Starts a service that has completed this many streams. */
 async function start(context, adapter, { completed = 5, ...options } = {}) {
   const site = await startSite(context, options);
   const { agent } = site;
-  const pass = stopClock(context);
+  useExactTime(context);
   let latest;
   site.handle = (_, response) =>
     (latest = response).writeHead(200, { "content-type": "text/event-stream" }).flushHeaders();
@@ -48,7 +48,7 @@ async function start(context, adapter, { completed = 5, ...options } = {}) {
       /** Begins a read, and lets this time pass. */
       async wait(ms) {
         reading ??= settled(() => chunks.next());
-        await sleep(5);
+        await turns();
         pass(ms);
       },
       async receive(how = "write") {
@@ -59,7 +59,7 @@ async function start(context, adapter, { completed = 5, ...options } = {}) {
       async abort(reason) {
         caller.abort(reason);
         await reading;
-        await sleep(20);
+        await turns();
       },
     };
     return stream;
@@ -75,7 +75,7 @@ async function start(context, adapter, { completed = 5, ...options } = {}) {
       .map(({ result }) => result)
       .filter((result) => result !== "cancelled")
       .join();
-  const inFlight = () => sleep(REVIEW_MS).then(agent.inFlight);
+  const inFlight = () => elapse(REVIEW_MS).then(agent.inFlight);
   const recover = () => {
     const { acquire } = agent.verbs;
     const halfOpen = () => agent.send("decision\tpay\td\t1000000\t0\t0\trequired\t1\t\thalf_open");
@@ -88,7 +88,7 @@ async function start(context, adapter, { completed = 5, ...options } = {}) {
   };
   for (let made = 0; made < completed; made++) await complete();
   await results();
-  return { site, agent, pay: agent.pay, pass, open, complete, results, inFlight, recover };
+  return { site, agent, pay: agent.pay, open, complete, results, inFlight, recover };
 }
 
 for (const [name, adapter] of Object.entries(ADAPTERS)) {
@@ -124,7 +124,7 @@ for (const [name, adapter] of Object.entries(ADAPTERS)) {
     });
 
     test("a deadline while data flows is a success with the latency of the headers", async (context) => {
-      const { agent, open, pass } = await start(context, adapter);
+      const { agent, open } = await start(context, adapter);
       const respond = open();
       pass(7);
       const stream = await respond;
@@ -136,7 +136,7 @@ for (const [name, adapter] of Object.entries(ADAPTERS)) {
     });
 
     test("a stall after a reported success is added, also for its address", async (context) => {
-      const { site, open, results, pass } = await start(context, adapter, { pods: 2 });
+      const { site, open, results } = await start(context, adapter, { pods: 2 });
       for (const isReported of [false, true]) {
         const [stream, before] = [await open(), (await site.chosen()).length];
         if (isReported) pass(5000);
@@ -151,7 +151,7 @@ for (const [name, adapter] of Object.entries(ADAPTERS)) {
     });
 
     test("late, paused and absent readers never wait", async (context) => {
-      const { open, results, inFlight, pass } = await start(context, adapter);
+      const { open, results, inFlight } = await start(context, adapter);
       const [late, paused] = [await open(), await open(), await open()];
       await paused.receive();
       pass(4000);
@@ -209,7 +209,7 @@ for (const [name, adapter] of Object.entries(ADAPTERS)) {
     });
 
     test("a guard around the reading decides", async (context) => {
-      const { pay, open, complete, results, pass } = await start(context, adapter, { permits: "required" });
+      const { pay, open, complete, results } = await start(context, adapter, { permits: "required" });
       const fail = () => Promise.reject(new Error("overloaded"));
       await assert.rejects(pay.guard(() => complete().then(fail)));
       await assert.rejects(pay.guard(() => open().then(fail)));
@@ -226,7 +226,7 @@ for (const [name, adapter] of Object.entries(ADAPTERS)) {
     });
 
     test("a probe is reported at its headers, until its name is troubled", async (context) => {
-      const { pay, open, complete, results, inFlight, pass, recover } = await start(context, adapter);
+      const { pay, open, complete, results, inFlight, recover } = await start(context, adapter);
       await recover();
       const fail = () => complete().then(() => Promise.reject(new Error("overloaded")));
       for (const result of ["success", "failure"]) {
@@ -282,21 +282,22 @@ test("a probe does not wait long for a guard that outlasts its stream", async (c
   await pay.guard(async () => {
     await complete();
     assert.equal(await inFlight(), 1);
+    pass(5000);
     assert.equal(await results(), "success");
   });
 });
 
 test("a flowing response waits unless it is paused, and a pipeline can give up", async (context) => {
-  const { site, pass, results, inFlight } = await start(context, ADAPTERS["http.Agent"]);
+  const { site, results, inFlight } = await start(context, ADAPTERS["http.Agent"]);
   const [body, sink] = [await ADAPTERS["http.Agent"](site), new PassThrough()];
   pipeline(body, sink, () => {});
   for (const [how, calls] of [
     ["pause", 0],
     ["resume", 1],
   ]) {
-    await sleep(5);
+    await turns();
     body[how]();
-    await sleep(5);
+    await turns();
     pass(600);
     assert.equal(await inFlight(), calls);
   }

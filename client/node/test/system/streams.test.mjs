@@ -2,10 +2,10 @@
 
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
-import { setTimeout as sleep } from "node:timers/promises";
 
 import { guardFetch, guardRoute } from "breakerd";
 
+import { pass } from "../clock.mjs";
 import { MODES, serve, settled, startAgent } from "../support.mjs";
 
 const begin = (response) => response.writeHead(200, { "content-type": "text/event-stream" }).write("x");
@@ -27,7 +27,7 @@ async function startBreaking(context, mode) {
   return { ...agent, open, finish };
 }
 
-describe("after two strikes", { concurrency: true }, () => {
+describe("after two strikes", () => {
   for (const [name, mode] of Object.entries(MODES)) {
     test(`a break fails until a stream ends cleanly, ${name}`, async (context) => {
       const { pay, open, finish, reports, results, inFlight } = await startBreaking(context, mode);
@@ -61,6 +61,7 @@ describe("after two strikes", { concurrency: true }, () => {
   test("an unread stream is reported, and outlasts the policy's timeout", async (context) => {
     const { open, finish, reports } = await startBreaking(context, { timeoutMs: 4000 });
     const response = await open();
+    pass(5000);
     const [{ result, tookMs }] = await reports();
     assert.ok(result === "success" && tookMs < 4000);
     assert.ok((await finish("end", response))[1].value.done);
@@ -71,7 +72,7 @@ describe("after two strikes", { concurrency: true }, () => {
     const response = await open();
     const copy = response.clone().body.getReader();
     await copy.read();
-    await sleep(2100);
+    pass(2100);
     await finish("destroy", response);
     assert.equal(await results(), "success");
   });

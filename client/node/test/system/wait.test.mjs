@@ -5,9 +5,11 @@ import { AsyncLocalStorage } from "node:async_hooks";
 import { getEventListeners, getMaxListeners } from "node:events";
 import { test } from "node:test";
 
-import { FakeClient, guardFetch, guardRoute } from "breakerd";
+import { guardFetch, guardRoute } from "breakerd";
 
-import { noTimerIsLeft, serve, startAgent, until } from "../support.mjs";
+import { elapse, pass, passDuring, passUntil } from "../clock.mjs";
+import { noTimerIsLeft, serve, startAgent } from "../support.mjs";
+import { HOUR_MS, until } from "../until.mjs";
 
 /** Starts an agent that grants `state.slots` permits at a time. */
 async function startLimited(context, { code = "max_concurrent", ...options } = {}) {
@@ -42,12 +44,12 @@ test("waiters keep their order and context, and only the first asks", async (con
   const { client, pay, state, reports } = await startLimited(context);
   const [storage, order, leaving] = [new AsyncLocalStorage(), [], new AbortController()];
   const first = pay.guard(assert.fail, { signal: leaving.signal });
-  await until(() => state.calls === 1);
-  const others = client.service("pay", { waitMs: 60_000 });
+  await passUntil(() => state.calls === 1);
+  const others = client.service("pay", { waitMs: HOUR_MS });
   const calls = [0, 1, 2].map((number) =>
     storage.run(number, () => others.guard(() => order.push(storage.getStore()))),
   );
-  await until(() => state.calls === 4);
+  await passUntil(() => state.calls === 4);
   assert.deepEqual([...new Set(state.attempts)], ["0,31536000000000"]);
   await assert.rejects(client.service("pay", { waitMs: 0 }).guard(assert.fail), { code: "max_concurrent" });
   leaving.abort();
@@ -55,7 +57,7 @@ test("waiters keep their order and context, and only the first asks", async (con
   await client.flush();
   const released = performance.now();
   state.slots = 1;
-  await Promise.all(calls);
+  await passDuring(Promise.all(calls));
   assert.ok((await reports(3))[0].tookMs <= performance.now() - released);
   assert.deepEqual([order, state.calls, state.rejected.waiting], [[0, 1, 2], 0, 0]);
   await noTimerIsLeft();
@@ -69,7 +71,7 @@ test("an expired wait is one rejection", async (context) => {
     const { client, pay, state } = await startLimited(context, { ...options, waitMs: 50 });
     const [events, began] = [[], performance.now()];
     client.listen(({ error }) => events.push(error));
-    const error = await pay.guard(assert.fail, { fallback: (cause) => cause });
+    const error = await passDuring(pay.guard(assert.fail, { fallback: (cause) => cause }));
     assert.ok(performance.now() - began >= 50);
     await client.flush();
     assert.deepEqual(
@@ -82,16 +84,16 @@ test("an expired wait is one rejection", async (context) => {
 
 test("an adapter's wait keeps the process alive until cancelled, and is not counted", async (context) => {
   const { client, pay, state, results } = await startLimited(context, { waitMs: 0 });
-  const [handler, waitMs] = [context.mock.fn(), 60_000];
+  const [handler, waitMs] = [context.mock.fn(), HOUR_MS];
   const { url } = await serve(context, (request, response) => guardRoute(pay, { waitMs })(request, response, handler));
   for (const send of [guardFetch(client, { fetch: handler, name: () => "pay", waitMs }), fetch]) {
     const leaving = new AbortController();
     const call = send(url, { signal: leaving.signal });
-    await until(() => state.calls === 1);
+    await passUntil(() => state.calls === 1);
     assert.ok(process.getActiveResourcesInfo().includes("Timeout"));
     leaving.abort(new DOMException("too late", "TimeoutError"));
     await assert.rejects(call, { name: "TimeoutError" });
-    await until(() => state.calls === 0);
+    await passUntil(() => state.calls === 0);
     await noTimerIsLeft();
   }
   assert.deepEqual([await results(0), handler.mock.callCount(), state.rejected.waiting], ["", 0, 0]);
@@ -104,11 +106,11 @@ test("after a wait, only the policy's deadline is a timeout", async (context) =>
   ]) {
     const { pay, state, results } = await startLimited(context, { timeoutMs });
     const deadline = new AbortController();
-    const hang = () => new Promise(() => setTimeout(() => deadline.abort(new DOMException("", "TimeoutError")), 50));
+    const hang = () => new Promise(() => elapse(50).then(() => deadline.abort(new DOMException("", "TimeoutError"))));
     const call = pay.guard(hang, { signal: deadline.signal });
-    await until(() => state.calls === 1);
+    await passUntil(() => state.calls === 1);
     state.slots = 1;
-    await assert.rejects(call, { name: "TimeoutError" });
+    await assert.rejects(passDuring(call), { name: "TimeoutError" });
     assert.equal(await results(), result);
   }
 });
@@ -116,10 +118,10 @@ test("after a wait, only the policy's deadline is a timeout", async (context) =>
 test("waiters leave gradually once the agent is gone", async (context) => {
   const { pay, state, kill } = await startLimited(context);
   const calls = Array.from({ length: 11 }, () => pay.guard(() => {}));
-  await until(() => state.calls === 11);
+  await passUntil(() => state.calls === 11);
   const lost = performance.now();
   kill();
-  await Promise.all(calls);
+  await passDuring(Promise.all(calls));
   assert.ok(performance.now() - lost > 340);
 });
 
@@ -129,7 +131,7 @@ test("waiters share one listener on a signal, and closing rejects and reports th
   const calls = Array.from({ length: 50 }, () =>
     assert.rejects(pay.guard(assert.fail, { signal }), { code: "max_concurrent" }),
   );
-  await until(() => state.calls === 50);
+  await passUntil(() => state.calls === 50);
   assert.equal(getEventListeners(signal, "abort").length, 1);
   state.slots = 50;
   await Promise.all([client.close(), ...calls]);
@@ -179,15 +181,15 @@ test("closing still sends calls without waitMs that await a permit or weights", 
   const { client, pay } = await startAgent(context, { permits: "required" });
   const calls = [pay.guard(() => "made"), pay.choose(["made"], (instance) => instance)];
   await client.close();
-  assert.deepEqual(await Promise.all(calls), ["made", "made"]);
+  assert.deepEqual(await passDuring(Promise.all(calls)), ["made", "made"]);
 });
 
 test("a connection that ends while the event loop is blocked lets no waiter through", async (context) => {
   const { client, pay, state, disconnect } = await startLimited(context);
   const calls = Array.from({ length: 20 }, () => assert.rejects(pay.guard(assert.fail), { code: "max_concurrent" }));
   disconnect();
-  Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 1100);
-  await until(() => state.calls === 20);
+  pass(1100);
+  await passUntil(() => state.calls === 20);
   await Promise.all([client.close(), ...calls]);
 });
 
@@ -197,30 +199,30 @@ test("a waiter cuts the backoff of the connection short", async (context) => {
   await client.flush();
   client.agent.connection.pauseMs = 3_600_000;
   kill();
-  await until(() => client.agent.isAway);
+  await passUntil(() => client.agent.isAway);
   await listen();
   pay.guard(() => new Promise(() => {}));
   pay.guard(() => {}).catch(() => {});
-  await until(() => client.flush());
+  await passUntil(() => client.flush());
 });
 
 test("releasing a long queue does not block the event loop", async (context) => {
   const { pay, state, send } = await startLimited(context);
   let made = 0;
   const first = pay.guard(() => new Promise(setImmediate).then(() => made));
-  await until(() => state.calls === 1);
+  await passUntil(() => state.calls === 1);
   const calls = Array.from({ length: 5000 }, () => pay.guard(() => made++));
-  await until(() => state.calls === 5001);
+  await passUntil(() => state.calls === 5001);
   send("decision\tpay\td\t1000000\t\t1\tnone\t0\t\tclosed");
-  assert.ok((await first) < 5000);
-  assert.deepEqual(await Promise.all(calls), [...calls.keys()]);
+  assert.ok((await passDuring(first)) < 5000);
+  assert.deepEqual(await passDuring(Promise.all(calls)), [...calls.keys()]);
 });
 
 test("inner waiters get the slot of their outer guard", async (context) => {
   const { pay, state, results } = await startLimited(context);
-  for (const borrower of [() => {}, () => until(() => state.calls === 1)]) {
+  for (const borrower of [() => {}, () => passUntil(() => state.calls === 1)]) {
     state.slots = 1;
-    await pay.guard(() => Promise.all([pay.guard(borrower), pay.guard(() => {})]));
+    await passDuring(pay.guard(() => Promise.all([pay.guard(borrower), pay.guard(() => {})])));
     assert.equal(await results(2), "success,success");
   }
 });
@@ -229,33 +231,12 @@ test("a wait covers the reserve, and warns once", async (context) => {
   const { client, pay, state, warnings } = await startLimited(context, { permits: "none", workers: 4 });
   let isReleased = false;
   const calls = [0, 1, 2].map(() => pay.guard(() => until(() => isReleased)));
-  await assert.rejects(client.service("pay", { waitMs: 20 }).guard(assert.fail), { code: "pool_full" });
+  await assert.rejects(passDuring(client.service("pay", { waitMs: 20 }).guard(assert.fail)), { code: "pool_full" });
   await client.flush();
   calls.push(pay.guard(() => assert.ok(isReleased)));
-  await until(() => state.calls === 1);
+  await passUntil(() => state.calls === 1);
   isReleased = true;
-  await Promise.all(calls);
+  await passDuring(Promise.all(calls));
   assert.deepEqual([state.rejected.pool, warnings.length, client.agent.pool.total], [1, 1, 0]);
   assert.match(warnings[0], /hold 4 of 4 workers/);
-});
-
-test("a job retries freely, and a fake never waits", async () => {
-  const fake = new FakeClient({ waitMs: 60_000 });
-  const [job, user] = [fake.service("pay"), fake.service("pay", { waitMs: 3000 })];
-  const response = await guardFetch(fake, { fetch: async () => new Response(null, { status: 503 }) })("http://pay");
-  fake.openBreaker("pay");
-  assert.equal(await job.guard(assert.fail).catch(job.shouldRetry()), false);
-  assert.equal(await job.shouldRetry()(new Error("down")), true);
-  assert.equal(await user.shouldRetry()(new Error("down")), false);
-  assert.equal(await user.shouldRetry()(Object.assign(new Error("down"), { response })), true);
-});
-
-test("an invalid wait throws", () => {
-  const fake = new FakeClient();
-  for (const waitMs of [-1, NaN, "5", null]) {
-    assert.throws(() => new FakeClient({ waitMs }), RangeError);
-    assert.throws(() => fake.service("pay", { waitMs }), RangeError);
-    assert.throws(() => guardFetch(fake, { waitMs }), RangeError);
-    assert.throws(() => guardRoute(fake.service("pay"), { waitMs }), RangeError);
-  }
 });
