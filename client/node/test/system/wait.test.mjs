@@ -9,7 +9,7 @@ import { guardFetch, guardRoute } from "breakerd";
 
 import { elapse, pass, passDuring, passUntil } from "../clock.mjs";
 import { noTimerIsLeft, serve, startAgent } from "../support.mjs";
-import { HOUR_MS, until } from "../until.mjs";
+import { HOUR_MS, turns, until } from "../until.mjs";
 
 /** Starts an agent that grants `state.slots` permits at a time. */
 async function startLimited(context, { code = "max_concurrent", ...options } = {}) {
@@ -61,6 +61,20 @@ test("waiters keep their order and context, and only the first asks", async (con
   assert.ok((await reports(3))[0].tookMs <= performance.now() - released);
   assert.deepEqual([order, state.calls, state.rejected.waiting], [[0, 1, 2], 0, 0]);
   await noTimerIsLeft();
+});
+
+test("after a long wait, the pause between attempts is 75 to 100 ms", async (context) => {
+  const { client, pay, state } = await startLimited(context);
+  const call = assert.rejects(pay.guard(assert.fail), { code: "max_concurrent" });
+  const attemptsWithin = async (ms) => {
+    await client.flush().then(turns);
+    state.attempts.length = 0;
+    pass(ms);
+    await turns().then(() => client.flush());
+    return state.attempts.length;
+  };
+  assert.deepEqual([await attemptsWithin(HOUR_MS), await attemptsWithin(74), await attemptsWithin(26)], [1, 0, 1]);
+  await Promise.all([client.close(), call]);
 });
 
 test("an expired wait is one rejection", async (context) => {
