@@ -21,8 +21,8 @@ func AgeConnections(client *Client, by time.Duration, address *url.URL) {
 	}
 }
 
-// ExpectSlowHandshakes keeps a client's next connections from trying a second address soon.
-func ExpectSlowHandshakes(client *Client, address *url.URL) {
+// ExpectSlowConnections keeps a client's next connections from trying a second address soon.
+func ExpectSlowConnections(client *Client, address *url.URL) {
 	b := client.agent.balancing()
 	o := b.enter(address)
 	defer b.leave(o, now())

@@ -2,15 +2,9 @@ package breakerd_test
 
 import (
 	"context"
-	"crypto/ed25519"
-	"crypto/rand"
-	"crypto/tls"
-	"crypto/x509"
 	"encoding/binary"
 	"fmt"
 	"io"
-	"log"
-	"math/big"
 	"net"
 	"net/http"
 	"net/netip"
@@ -20,6 +14,7 @@ import (
 
 	"example.com/breakerd"
 	"example.com/breakerd/internal/testkit"
+	"example.com/breakerd/internal/testkit/virtual"
 )
 
 const podA, podB, podFrozen, podRefusing = "127.0.0.2", "127.0.0.3", "127.0.0.4", "127.0.0.5"
@@ -28,7 +23,6 @@ const podA, podB, podFrozen, podRefusing = "127.0.0.2", "127.0.0.3", "127.0.0.4"
 type pods struct {
 	t                   *testing.T
 	protocol, port, url string
-	tls                 *tls.Config
 	answer              atomic.Value
 	opened, closed      atomic.Int64
 	posts               atomic.Int64
@@ -36,28 +30,26 @@ type pods struct {
 	script              atomic.Pointer[http.HandlerFunc] // Precedes each answer.
 }
 
+var protocols = []string{"http", "https", "h2"}
+
+// forProtocols runs a test in virtual time, once for each protocol.
 func forProtocols(t *testing.T, test func(*testing.T, *pods)) {
-	for _, protocol := range []string{"http", "https", "h2"} {
-		t.Run(protocol, func(t *testing.T) { test(t, newPods(t, protocol)) })
+	for _, protocol := range protocols {
+		t.Run(protocol, func(t *testing.T) {
+			virtual.Run(t, func(t *testing.T) { test(t, newPods(t, protocol)) })
+		})
 	}
 }
 
 func newPods(t *testing.T, protocol string) *pods {
-	p := &pods{t: t, protocol: protocol, tls: mutualTLS(), resume: make(chan struct{})}
+	p := &pods{t: t, protocol: protocol, resume: make(chan struct{})}
 	listeners := p.listen(podA, podB, podFrozen)
 	p.url = "https://api.test:" + p.port
 	if protocol == "http" {
 		p.url = "http://api.test:" + p.port
 	}
 	for _, listener := range listeners[:2] {
-		server := &http.Server{Handler: p, ErrorLog: log.New(io.Discard, "", 0), ConnState: p.count}
-		if protocol != "http" {
-			config := p.tls.Clone()
-			config.NextProtos = []string{"h2", "http/1.1"}
-			listener = tls.NewListener(listener, config)
-		}
-		go func() { _ = server.Serve(listener) }()
-		t.Cleanup(func() { _ = server.Close() })
+		serveOn(t, listener, &http.Server{Handler: p, ConnState: p.count}, protocol != "http")
 	}
 	p.resolveTo(podA)
 	latestPods.Store(p)
@@ -77,12 +69,14 @@ func init() {
 		go p.answerQuery(far)
 		return near, nil
 	}}
+	// The first lookup creates the resolver's global channels, which must not belong to a bubble.
+	_, _ = net.LookupHost("api.test")
 }
 
 func (p *pods) listen(hosts ...string) (listeners []net.Listener) {
 	p.port = "0"
 	for index, host := range hosts {
-		listener, err := net.Listen("tcp", net.JoinHostPort(host, p.port))
+		listener, err := testkit.Listen("tcp", net.JoinHostPort(host, p.port))
 		if err != nil && index > 0 {
 			return p.listen(hosts...) // The port is taken there.
 		}
@@ -91,15 +85,6 @@ func (p *pods) listen(hosts ...string) (listeners []net.Listener) {
 		listeners = append(listeners, listener)
 	}
 	return listeners
-}
-
-func mutualTLS() *tls.Config {
-	public, private, _ := ed25519.GenerateKey(nil)
-	template := &x509.Certificate{SerialNumber: big.NewInt(1), DNSNames: []string{"api.test"}, NotAfter: time.Now().Add(time.Hour)}
-	signed, roots := testkit.Must(x509.CreateCertificate(rand.Reader, template, template, public, private)), x509.NewCertPool()
-	roots.AddCert(testkit.Must(x509.ParseCertificate(signed)))
-	certificates := []tls.Certificate{{Certificate: [][]byte{signed}, PrivateKey: private}}
-	return &tls.Config{Certificates: certificates, RootCAs: roots, ClientAuth: tls.RequireAnyClientCert}
 }
 
 func (p *pods) resolveTo(hosts ...string) { p.answer.Store(hosts) }
@@ -138,6 +123,7 @@ func (p *pods) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if body, _ := io.ReadAll(r.Body); string(body) == "order" {
 		p.posts.Add(1)
 	}
+	time.Sleep(virtual.Latency)
 	if script := p.script.Load(); script != nil {
 		(*script)(w, r)
 	}
@@ -169,7 +155,11 @@ func (p *pods) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 }
 
 func (p *pods) base() *http.Transport {
-	return &http.Transport{TLSClientConfig: p.tls.Clone(), ForceAttemptHTTP2: p.protocol == "h2"}
+	base := inMemory()
+	if base.ForceAttemptHTTP2 = p.protocol == "h2"; !virtual.IsRunning() {
+		base.DialContext = nil
+	}
+	return base
 }
 
 func (p *pods) web(client *breakerd.Client, base http.RoundTripper) *http.Client {

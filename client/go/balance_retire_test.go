@@ -12,6 +12,7 @@ import (
 
 	"example.com/breakerd"
 	"example.com/breakerd/internal/testkit"
+	"example.com/breakerd/internal/testkit/virtual"
 )
 
 func expectOther(t *testing.T, got, old string) {
@@ -38,39 +39,43 @@ func TestBalanceRetiresAfterErrorAndWithAge(t *testing.T) {
 }
 
 func TestBalanceDrainsBusyConnection(t *testing.T) {
-	p := newPods(t, "h2")
-	web := p.web(breakerd.NewFake().Client, p.base())
-	open := testkit.Must(web.Get(p.url + "/stall"))
-	first := p.get(web, "/fail")
-	expectOther(t, p.get(web, "/"), first)
-	close(p.resume)
-	expectText(t, testkit.Must(bodyOf(open, nil)), first)
-	testkit.WaitFor(t, "the connection to close", func() bool { return p.closed.Load() == 1 })
+	virtual.Run(t, func(t *testing.T) {
+		p := newPods(t, "h2")
+		web := p.web(breakerd.NewFake().Client, p.base())
+		open := testkit.Must(web.Get(p.url + "/stall"))
+		first := p.get(web, "/fail")
+		expectOther(t, p.get(web, "/"), first)
+		close(p.resume)
+		expectText(t, testkit.Must(bodyOf(open, nil)), first)
+		testkit.WaitFor(t, "the connection to close", func() bool { return p.closed.Load() == 1 })
+	})
 }
 
 func TestBalanceRetiresAfterTimeoutButNotCancellation(t *testing.T) {
-	p := newPods(t, "h2")
-	agent, client := testkit.Connect(t, testkit.Policy{})
-	web := p.web(client, p.base())
-	first := p.get(web, "/")
-	ctx, cancel := context.WithCancel(context.Background())
-	open := testkit.Must(web.Do(testkit.Must(http.NewRequestWithContext(ctx, "GET", p.url+"/stall", nil))))
-	cancel()
-	_, _ = bodyOf(open, nil)
-	expectText(t, p.get(web, "/"), first)
-	for _, path := range []string{"/hang", "/stall"} {
-		for _, timeouts := range [][2]time.Duration{{100 * time.Millisecond, 0}, {0, 100 * time.Millisecond}} {
-			testkit.WaitFor(t, "a timeout to retire the connection", func() bool {
-				before := p.get(web, "/")
-				agent.Set(testkit.Policy{Timeout: timeouts[0]})
-				client.Flush()
-				_, _ = bodyOf((&http.Client{Transport: web.Transport, Timeout: timeouts[1]}).Get(p.url + path))
-				agent.Set(testkit.Policy{})
-				client.Flush()
-				return p.get(web, "/") != before
-			})
+	virtual.Run(t, func(t *testing.T) {
+		p := newPods(t, "h2")
+		agent, client := testkit.Connect(t, testkit.Policy{})
+		web := p.web(client, p.base())
+		first := p.get(web, "/")
+		ctx, cancel := context.WithCancel(context.Background())
+		open := testkit.Must(web.Do(testkit.Must(http.NewRequestWithContext(ctx, "GET", p.url+"/stall", nil))))
+		cancel()
+		_, _ = bodyOf(open, nil)
+		expectText(t, p.get(web, "/"), first)
+		for _, path := range []string{"/hang", "/stall"} {
+			for _, timeouts := range [][2]time.Duration{{100 * time.Millisecond, 0}, {0, 100 * time.Millisecond}} {
+				testkit.WaitFor(t, "a timeout to retire the connection", func() bool {
+					before := p.get(web, "/")
+					agent.Set(testkit.Policy{Timeout: timeouts[0]})
+					client.Flush()
+					_, _ = bodyOf((&http.Client{Transport: web.Transport, Timeout: timeouts[1]}).Get(p.url + path))
+					agent.Set(testkit.Policy{})
+					client.Flush()
+					return p.get(web, "/") != before
+				})
+			}
 		}
-	}
+	})
 }
 
 func TestBalanceSparesOtherUsersOfWrappedBase(t *testing.T) {
@@ -129,13 +134,18 @@ func TestRetiringNeitherFailsNorRepeatsCalls(t *testing.T) {
 }
 
 func TestFailingServiceGetsFewHandshakes(t *testing.T) {
-	p := newPods(t, "h2")
-	web, began := p.web(breakerd.NewFake().Client, p.base()), time.Now()
-	p.get(web, "/")
-	concurrently(30, 30, func(int) { p.get(web, "/fail") })
-	// A call that is already on its way to a closing connection dials too.
-	if got := p.opened.Load(); float64(got) > 4*(10+3*time.Since(began).Seconds()) {
-		t.Errorf("opened %d connections", got)
-	}
-	t.Log(p.opened.Load(), "connections in", time.Since(began))
+	virtual.Run(t, func(t *testing.T) {
+		p := newPods(t, "h2")
+		web, began := p.web(breakerd.NewFake().Client, p.base()), time.Now()
+		p.get(web, "/")
+		concurrently(30, 30, func(n int) {
+			// A call that is on its way to a connection at the instant of its closing would dial too.
+			time.Sleep(time.Duration(n + 1))
+			p.get(web, "/fail")
+		})
+		if got := p.opened.Load(); float64(got) > 4*(10+3*time.Since(began).Seconds()) {
+			t.Errorf("opened %d connections", got)
+		}
+		t.Log(p.opened.Load(), "connections in", time.Since(began))
+	})
 }

@@ -5,13 +5,12 @@ import (
 	"io"
 	"net/http"
 	"net/http/httptrace"
-	"net/url"
 	"strings"
 	"sync/atomic"
 	"testing"
 
-	"example.com/breakerd"
 	"example.com/breakerd/internal/testkit"
+	"example.com/breakerd/internal/testkit/virtual"
 )
 
 func (p *pods) askForTest(host string) string {
@@ -84,10 +83,6 @@ func TestBalanceMakesOneTestInItsFirstBurst(t *testing.T) {
 		p.resolveTo(podA, podB)
 		agent, client, _ := weighted(t, p.out(podB)+p.askForTest(podB)+equalWeights)
 		web, answers, all := p.web(client, p.base()), make(chan string), ""
-		if p.protocol == "https" {
-			// On a busy machine, twenty handshakes are so late that some would also try podB.
-			breakerd.ExpectSlowHandshakes(client, testkit.Must(url.Parse(p.url)))
-		}
 		for range 20 {
 			go func() { answers <- podOf(p.get(web, "/")) }()
 		}
@@ -100,21 +95,23 @@ func TestBalanceMakesOneTestInItsFirstBurst(t *testing.T) {
 }
 
 func TestBalanceTestTakesAnotherAddressIfItsOwnRefusesOrHasLeft(t *testing.T) {
-	for _, tested := range []string{podRefusing, podB} {
-		p := newPods(t, "http")
-		p.resolveTo(podA, tested)
-		agent, client, _ := weighted(t, p.weight(tested, 0)+equalWeights)
-		web := p.web(client, p.base())
-		p.get(web, "/")
-		p.resolveTo(podA, podRefusing)
-		agent.Set(testkit.Policy{Weights: p.askForTest(tested) + p.weight(podB, 1) + equalWeights})
-		client.Flush()
-		for range 12 {
-			expectText(t, podOf(p.get(web, "/")), podA)
+	virtual.Run(t, func(t *testing.T) {
+		for _, tested := range []string{podRefusing, podB} {
+			p := newPods(t, "http")
+			p.resolveTo(podA, tested)
+			agent, client, _ := weighted(t, p.weight(tested, 0)+equalWeights)
+			web := p.web(client, p.base())
+			p.get(web, "/")
+			p.resolveTo(podA, podRefusing)
+			agent.Set(testkit.Policy{Weights: p.askForTest(tested) + p.weight(podB, 1) + equalWeights})
+			client.Flush()
+			for range 12 {
+				expectText(t, podOf(p.get(web, "/")), podA)
+			}
+			client.Flush()
+			if p.opened.Load() != 2 || tested == podRefusing && !p.isReported(agent, podRefusing, "failure") {
+				t.Error(p.opened.Load(), agent.Lines("chosen"))
+			}
 		}
-		client.Flush()
-		if p.opened.Load() != 2 || tested == podRefusing && !p.isReported(agent, podRefusing, "failure") {
-			t.Error(p.opened.Load(), agent.Lines("chosen"))
-		}
-	}
+	})
 }

@@ -14,6 +14,8 @@ import (
 	"strings"
 	"sync"
 	"time"
+
+	"example.com/breakerd/internal/base"
 )
 
 const (
@@ -156,7 +158,7 @@ func (l *link) write(ctx context.Context, socket net.Conn, greeted <-chan struct
 // dial connects to the path, or to the first standard location that has an agent.
 func dial(path string) (net.Conn, error) {
 	if path != "" {
-		return net.Dial("unix", path)
+		return base.DialAgent("unix", path)
 	}
 	directories := standardDirectories()
 	if len(directories) == 0 {
@@ -164,7 +166,7 @@ func dial(path string) (net.Conn, error) {
 	}
 	var failures error
 	for _, directory := range directories {
-		socket, err := net.Dial("unix", filepath.Join(directory, "agent.sock"))
+		socket, err := base.DialAgent("unix", filepath.Join(directory, "agent.sock"))
 		if err == nil {
 			return socket, nil
 		}

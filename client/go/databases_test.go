@@ -14,6 +14,7 @@ import (
 
 	"example.com/breakerd"
 	"example.com/breakerd/internal/testkit"
+	"example.com/breakerd/internal/testkit/virtual"
 )
 
 // These types have the shapes of the drivers' errors.
@@ -83,61 +84,65 @@ func TestDatabaseErrorsCountAsTheTableSays(t *testing.T) {
 }
 
 func TestReportsCarryWhatAPolicyCanList(t *testing.T) {
-	agent, client := testkit.Connect(t, testkit.Policy{})
-	own := errors.New("own")
-	for index, row := range []struct {
-		err  error
-		want string
-	}{
-		{&pgError{code: "23505"}, "ignored|sql_23505|breakerd_test.pgError"},
-		{&pgError{code: "HY000"}, "failure|breakerd_test.pgError|breakerd_test.pgError"},
-		{fmt.Errorf("order: %w", codedError{"EPIPE"}), "failure|breakerd_test.codedError|breakerd_test.codedError"},
-		{fmt.Errorf("order: %w", own), "failure||"},
-		{sqliteError{19, 2067}, "ignored|sqlite_19|sqlite_constraint,constraint,integrity_error,breakerd_test.sqliteError"},
-		{sqliteError{13, 13}, "failure|sqlite_13|breakerd_test.sqliteError"},
-		{errors.New("invalid field"), "failure||"},
-		{sql.ErrTxDone, "ignored|misuse|db_misuse,errors.errorString"},
-		{&json.UnsupportedValueError{}, "ignored|misuse|db_misuse,json.UnsupportedValueError"},
-		{errors.New("duplicated key not allowed"), "ignored|constraint|db_conflict,integrity_error,errors.errorString"},
-		{redisError("redis: transaction failed"), "ignored|conflict|db_conflict,optimistic_lock,breakerd_test.redisError"},
-		{driver.ErrBadConn, "failure|connect|errors.errorString"},
-		{errors.New("record not found"), "ignored|no_rows|errors.errorString"},
-		{errors.New("extended protocol limited to 65535 parameters"), "ignored|misuse|db_misuse,errors.errorString"},
-		{errors.New("GeoRadius does not support Store or StoreDist"), "failure||"},
-		{fmt.Errorf("%w: %w", own, sql.ErrNoRows), "ignored|no_rows|fmt.wrapErrors"},
-		{errors.Join(own, sql.ErrTxDone), "failure||"},
-		{awsResponse{awsError("SlowDown"), 503}, "throttled|http_429|breakerd_test.awsResponse,http_503,breakerd_test.awsError"},
-		{errors.Join(errors.New("duplicated key not allowed"), &pgError{code: "23505"}), "ignored|sql_23505|errors.joinError"},
-		{mongoError{Code: 10107}, "ignored|mongo_10107|breakerd_test.mongoError"},
-		{errors.New("redis: connection pool timeout"), "timeout|pool_timeout|errors.errorString"},
-		{fmt.Errorf("no EC2 IMDS role found, %w", syscall.EHOSTUNREACH), "ignored|no_credentials|fmt.wrapError,syscall.Errno"},
-		{statusError(404), "ignored|http_404|"},
-		{syscall.ECONNREFUSED, "failure|connect|syscall.Errno,ECONNREFUSED"},
-		{syscall.ECONNRESET, "failure|connect|syscall.Errno"},
-		{breakerd.WithOutcome(sql.ErrNoRows, breakerd.Outcome{Result: breakerd.Ignored, Kind: "no_rows"}), "ignored||"},
-	} {
-		_ = fail(context.Background(), client.Service("db"), row.err)
-		client.Flush()
-		if got := agent.Reports()[index]; got.Result+"|"+got.Kind+"|"+got.Classes != row.want {
-			t.Errorf("%v: %v", row.err, got)
+	virtual.Run(t, func(t *testing.T) {
+		agent, client := testkit.Connect(t, testkit.Policy{})
+		own := errors.New("own")
+		for index, row := range []struct {
+			err  error
+			want string
+		}{
+			{&pgError{code: "23505"}, "ignored|sql_23505|breakerd_test.pgError"},
+			{&pgError{code: "HY000"}, "failure|breakerd_test.pgError|breakerd_test.pgError"},
+			{fmt.Errorf("order: %w", codedError{"EPIPE"}), "failure|breakerd_test.codedError|breakerd_test.codedError"},
+			{fmt.Errorf("order: %w", own), "failure||"},
+			{sqliteError{19, 2067}, "ignored|sqlite_19|sqlite_constraint,constraint,integrity_error,breakerd_test.sqliteError"},
+			{sqliteError{13, 13}, "failure|sqlite_13|breakerd_test.sqliteError"},
+			{errors.New("invalid field"), "failure||"},
+			{sql.ErrTxDone, "ignored|misuse|db_misuse,errors.errorString"},
+			{&json.UnsupportedValueError{}, "ignored|misuse|db_misuse,json.UnsupportedValueError"},
+			{errors.New("duplicated key not allowed"), "ignored|constraint|db_conflict,integrity_error,errors.errorString"},
+			{redisError("redis: transaction failed"), "ignored|conflict|db_conflict,optimistic_lock,breakerd_test.redisError"},
+			{driver.ErrBadConn, "failure|connect|errors.errorString"},
+			{errors.New("record not found"), "ignored|no_rows|errors.errorString"},
+			{errors.New("extended protocol limited to 65535 parameters"), "ignored|misuse|db_misuse,errors.errorString"},
+			{errors.New("GeoRadius does not support Store or StoreDist"), "failure||"},
+			{fmt.Errorf("%w: %w", own, sql.ErrNoRows), "ignored|no_rows|fmt.wrapErrors"},
+			{errors.Join(own, sql.ErrTxDone), "failure||"},
+			{awsResponse{awsError("SlowDown"), 503}, "throttled|http_429|breakerd_test.awsResponse,http_503,breakerd_test.awsError"},
+			{errors.Join(errors.New("duplicated key not allowed"), &pgError{code: "23505"}), "ignored|sql_23505|errors.joinError"},
+			{mongoError{Code: 10107}, "ignored|mongo_10107|breakerd_test.mongoError"},
+			{errors.New("redis: connection pool timeout"), "timeout|pool_timeout|errors.errorString"},
+			{fmt.Errorf("no EC2 IMDS role found, %w", syscall.EHOSTUNREACH), "ignored|no_credentials|fmt.wrapError,syscall.Errno"},
+			{statusError(404), "ignored|http_404|"},
+			{syscall.ECONNREFUSED, "failure|connect|syscall.Errno,ECONNREFUSED"},
+			{syscall.ECONNRESET, "failure|connect|syscall.Errno"},
+			{breakerd.WithOutcome(sql.ErrNoRows, breakerd.Outcome{Result: breakerd.Ignored, Kind: "no_rows"}), "ignored||"},
+		} {
+			_ = fail(context.Background(), client.Service("db"), row.err)
+			client.Flush()
+			if got := agent.Reports()[index]; got.Result+"|"+got.Kind+"|"+got.Classes != row.want {
+				t.Errorf("%v: %v", row.err, got)
+			}
 		}
-	}
+	})
 }
 
 func TestIgnoredStatusIsReportedUnlessChosen(t *testing.T) {
-	agent, client := testkit.Connect(t, testkit.Policy{})
-	ctx, pay := context.Background(), client.Service("pay")
-	_ = fail(ctx, pay, errors.Join(statusError(402)))
-	_ = fail(ctx, pay, breakerd.WithOutcome(statusError(402), breakerd.Outcome{Result: breakerd.Ignored, Kind: "http_402"}))
-	_, _ = breakerd.Do(ctx, pay, func(ctx context.Context) (bool, error) { return fail(ctx, pay, statusError(403)) == nil, nil })
-	_, _ = breakerd.Do(ctx, pay, func(context.Context) (*http.Response, error) { return &http.Response{StatusCode: 408}, nil })
-	testkit.Must(pay.Acquire(ctx)).ReportError(statusError(409))
-	transport := &breakerd.Transport{Client: client, Base: http.NewFileTransport(http.Dir(t.TempDir()))}
-	testkit.Must(statusFrom(&http.Client{Transport: transport}, "http://pay/missing"))
-	client.Flush()
-	for index, want := range []string{"http_402", "", "http_403", "http_408", "http_409", "http_404"} {
-		if got := agent.Reports()[index]; got.Result != "ignored" || got.Kind != want {
-			t.Error(got, want)
+	virtual.Run(t, func(t *testing.T) {
+		agent, client := testkit.Connect(t, testkit.Policy{})
+		ctx, pay := context.Background(), client.Service("pay")
+		_ = fail(ctx, pay, errors.Join(statusError(402)))
+		_ = fail(ctx, pay, breakerd.WithOutcome(statusError(402), breakerd.Outcome{Result: breakerd.Ignored, Kind: "http_402"}))
+		_, _ = breakerd.Do(ctx, pay, func(ctx context.Context) (bool, error) { return fail(ctx, pay, statusError(403)) == nil, nil })
+		_, _ = breakerd.Do(ctx, pay, func(context.Context) (*http.Response, error) { return &http.Response{StatusCode: 408}, nil })
+		testkit.Must(pay.Acquire(ctx)).ReportError(statusError(409))
+		transport := &breakerd.Transport{Client: client, Base: http.NewFileTransport(http.Dir(t.TempDir()))}
+		testkit.Must(statusFrom(&http.Client{Transport: transport}, "http://pay/missing"))
+		client.Flush()
+		for index, want := range []string{"http_402", "", "http_403", "http_408", "http_409", "http_404"} {
+			if got := agent.Reports()[index]; got.Result != "ignored" || got.Kind != want {
+				t.Error(got, want)
+			}
 		}
-	}
+	})
 }

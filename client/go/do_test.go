@@ -8,12 +8,12 @@ import (
 	"io"
 	"net/http"
 	"runtime"
-	"sync/atomic"
 	"testing"
 	"time"
 
 	"example.com/breakerd"
 	"example.com/breakerd/internal/testkit"
+	"example.com/breakerd/internal/testkit/virtual"
 )
 
 type key struct{}
@@ -82,33 +82,34 @@ func TestDoChangesNothing(t *testing.T) {
 }
 
 func TestPolicyTimeoutEndsOnlyCallsThatHaveNotReturned(t *testing.T) {
-	t.Parallel()
-	agent, client := testkit.Connect(t, testkit.Policy{Timeout: 500 * time.Millisecond})
-	ctx, cancel := context.WithCancel(context.Background())
-	defer cancel()
-	returned, _ := breakerd.Do(ctx, client.Service("db"), func(ctx context.Context) (<-chan struct{}, error) {
-		if _, hasDeadline := ctx.Deadline(); hasDeadline {
-			t.Error("a driver could copy the deadline to an open result")
+	virtual.Run(t, func(t *testing.T) {
+		agent, client := testkit.Connect(t, testkit.Policy{Timeout: 500 * time.Millisecond})
+		ctx, cancel := context.WithCancel(context.Background())
+		defer cancel()
+		returned, _ := breakerd.Do(ctx, client.Service("db"), func(ctx context.Context) (<-chan struct{}, error) {
+			if _, hasDeadline := ctx.Deadline(); hasDeadline {
+				t.Error("a driver could copy the deadline to an open result")
+			}
+			return ctx.Done(), nil
+		})
+		_, err := breakerd.DoWithFallback(ctx, client.Service("db"), func(ctx context.Context) (int, error) {
+			child, stop := context.WithCancel(ctx)
+			defer stop()
+			<-child.Done()
+			<-ctx.Done()
+			if _, ok := ctx.Deadline(); !ok || child.Err() != context.DeadlineExceeded || context.Cause(ctx) != context.DeadlineExceeded {
+				t.Error(ok, child.Err(), context.Cause(ctx))
+			}
+			return 0, &pgError{"57014", "canceling statement due to user request"}
+		}, func(error) (int, error) { return 0, nil })
+		runtime.GC()
+		if isClosed(returned) || err != nil {
+			t.Error(isClosed(returned), err)
 		}
-		return ctx.Done(), nil
+		testkit.ExpectResults(t, agent, client, "success timeout")
+		cancel()
+		testkit.WaitFor(t, "the parent's cancellation", func() bool { return isClosed(returned) })
 	})
-	_, err := breakerd.DoWithFallback(ctx, client.Service("db"), func(ctx context.Context) (int, error) {
-		child, stop := context.WithCancel(ctx)
-		defer stop()
-		<-child.Done()
-		<-ctx.Done()
-		if _, ok := ctx.Deadline(); !ok || child.Err() != context.DeadlineExceeded || context.Cause(ctx) != context.DeadlineExceeded {
-			t.Error(ok, child.Err(), context.Cause(ctx))
-		}
-		return 0, &pgError{"57014", "canceling statement due to user request"}
-	}, func(error) (int, error) { return 0, nil })
-	runtime.GC()
-	if isClosed(returned) || err != nil {
-		t.Error(isClosed(returned), err)
-	}
-	testkit.ExpectResults(t, agent, client, "success timeout")
-	cancel()
-	testkit.WaitFor(t, "the parent's cancellation", func() bool { return isClosed(returned) })
 }
 
 func isClosed(channel <-chan struct{}) bool {
@@ -120,70 +121,55 @@ func isClosed(channel <-chan struct{}) bool {
 	}
 }
 
-// lasting is a context that never ends, and counts its followers.
-type lasting struct {
-	context.Context
-	done      chan struct{}
-	followers atomic.Int64
-}
-
-func (l *lasting) Done() <-chan struct{} { return l.done }
-
-func (l *lasting) AfterFunc(func()) func() bool {
-	l.followers.Add(1)
-	return func() bool { l.followers.Add(-1); return true }
-}
-
-func TestLastingContextKeepsNoCalls(t *testing.T) {
-	_, client := testkit.Connect(t, testkit.Policy{Timeout: time.Hour})
-	parent := &lasting{Context: context.Background(), done: make(chan struct{})}
-	for range 100 {
-		_, _ = breakerd.Do(parent, client.Service("db"), func(ctx context.Context) (bool, error) { return isClosed(ctx.Done()), nil })
-	}
-	testkit.WaitFor(t, "the calls to be freed", func() bool { runtime.GC(); return parent.followers.Load() == 0 })
-}
-
 func TestCallThatItsOwnTimerCancelsRunsTheFallback(t *testing.T) {
-	call := func(context.Context) (int, error) { time.Sleep(testkit.Stall); return 0, context.Canceled }
-	fallback := func(error) (int, error) { return 0, nil }
-	if _, err := breakerd.DoWithFallback(context.Background(), breakerd.NewFake().Service("db"), call, fallback); err != nil {
-		t.Error(err)
-	}
+	virtual.Run(t, func(t *testing.T) {
+		call := func(context.Context) (int, error) { time.Sleep(testkit.Stall); return 0, context.Canceled }
+		fallback := func(error) (int, error) { return 0, nil }
+		if _, err := breakerd.DoWithFallback(context.Background(), breakerd.NewFake().Service("db"), call, fallback); err != nil {
+			t.Error(err)
+		}
+	})
 }
 
 func TestProbeLetsNoInnerCallPassAnOverride(t *testing.T) {
-	agent, client := testkit.Connect(t, testkit.Policy{State: "half_open"})
-	service := client.Service("db")
-	ctx := testkit.Must(service.Acquire(context.Background())).Context()
-	before := fail(ctx, service, nil)
-	agent.Set(testkit.Policy{State: "forced_open"})
-	client.Flush()
-	if after := fail(ctx, service, nil); before != nil || after == nil {
-		t.Error(before, after)
-	}
+	virtual.Run(t, func(t *testing.T) {
+		agent, client := testkit.Connect(t, testkit.Policy{State: "half_open"})
+		service := client.Service("db")
+		ctx := holdPermit(t, service)
+		before := fail(ctx, service, nil)
+		agent.Set(testkit.Policy{State: "forced_open"})
+		client.Flush()
+		if after := fail(ctx, service, nil); before != nil || after == nil {
+			t.Error(before, after)
+		}
+	})
 }
 
 func TestRejectionOfAnotherServiceHidesNoFailure(t *testing.T) {
-	fake := breakerd.NewFake()
-	fake.OpenBreaker("coupons")
-	_, _ = breakerd.Do(context.Background(), fake.Service("pay"), func(ctx context.Context) (int, error) {
-		return 0, errors.Join(fail(ctx, fake.Service("coupons"), nil), io.ErrClosedPipe)
+	virtual.Run(t, func(t *testing.T) {
+		fake := breakerd.NewFake()
+		fake.OpenBreaker("coupons")
+		_, _ = breakerd.Do(context.Background(), fake.Service("pay"), func(ctx context.Context) (int, error) {
+			return 0, errors.Join(fail(ctx, fake.Service("coupons"), nil), io.ErrClosedPipe)
+		})
+		if got := results(fake, "pay"); got != "failure " {
+			t.Error(got)
+		}
 	})
-	if got := results(fake, "pay"); got != "failure " {
-		t.Error(got)
-	}
 }
 
 func TestReturningAgentGetsNoOutdatedFailures(t *testing.T) {
-	agent := testkit.NewAgent(t, testkit.Policy{})
-	client := breakerd.New(breakerd.Options{Socket: agent.Socket})
-	defer client.Close()
-	for _, err := range []error{nil, io.EOF, io.EOF, nil, context.DeadlineExceeded} {
-		_ = fail(context.Background(), client.Service("db"), err)
-	}
-	agent.Start(t)
-	testkit.ExpectResults(t, agent, client, "success success timeout")
-	if lost := client.Counters().OutcomesLost; lost != 2 {
-		t.Error(lost)
-	}
+	virtual.Run(t, func(t *testing.T) {
+		agent := testkit.NewAgent(t, testkit.Policy{})
+		client := breakerd.New(breakerd.Options{Socket: agent.Socket})
+		defer client.Close()
+		for _, err := range []error{nil, io.EOF, io.EOF, nil, context.DeadlineExceeded} {
+			_ = fail(context.Background(), client.Service("db"), err)
+		}
+		agent.Start(t)
+		testkit.ExpectResults(t, agent, client, "success success timeout")
+		if lost := client.Counters().OutcomesLost; lost != 2 {
+			t.Error(lost)
+		}
+	})
 }

@@ -9,6 +9,7 @@ import (
 
 	"example.com/breakerd"
 	"example.com/breakerd/internal/testkit"
+	"example.com/breakerd/internal/testkit/virtual"
 )
 
 func expectRejectionAfter(ctx context.Context, t *testing.T, service *breakerd.Service, want int) {
@@ -29,43 +30,49 @@ func holdPermit(t *testing.T, service *breakerd.Service) context.Context {
 }
 
 func TestOuterPermitOutlastsTripForTenFailuresInARow(t *testing.T) {
-	local := breakerd.New(breakerd.Options{
-		Socket: t.TempDir() + "/absent", LocalBreaker: &breakerd.LocalBreaker{Failures: 1, Wait: time.Hour},
-		Logger: slog.New(slog.NewTextHandler(io.Discard, nil)),
+	virtual.Run(t, func(t *testing.T) {
+		local := breakerd.New(breakerd.Options{
+			Socket: t.TempDir() + "/absent", LocalBreaker: &breakerd.LocalBreaker{Failures: 1, Wait: time.Hour},
+			Logger: slog.New(slog.NewTextHandler(io.Discard, nil)),
+		})
+		defer local.Close()
+		fake := breakerd.NewFake()
+		fake.OpenAfter("pay", 1)
+		for _, pay := range []*breakerd.Service{local.Service("pay"), fake.Service("pay")} {
+			ctx := holdPermit(t, pay)
+			_, _ = fail(ctx, pay, io.EOF), fail(ctx, pay, io.EOF)
+			inner := testkit.Must(pay.Acquire(ctx))
+			expectRejectionAfter(ctx, t, pay, 0)
+			inner.Report(breakerd.Outcome{Result: breakerd.Success})
+			expectRejectionAfter(ctx, t, pay, 10)
+		}
 	})
-	defer local.Close()
-	fake := breakerd.NewFake()
-	fake.OpenAfter("pay", 1)
-	for _, pay := range []*breakerd.Service{local.Service("pay"), fake.Service("pay")} {
-		ctx := holdPermit(t, pay)
-		_, _ = fail(ctx, pay, io.EOF), fail(ctx, pay, io.EOF)
-		inner := testkit.Must(pay.Acquire(ctx))
-		expectRejectionAfter(ctx, t, pay, 0)
-		inner.Report(breakerd.Outcome{Result: breakerd.Success})
-		expectRejectionAfter(ctx, t, pay, 10)
-	}
 }
 
 func TestInnerJobNeitherWaitsNorRetriesButObeysOperator(t *testing.T) {
-	agent, client := testkit.Connect(t, testkit.Policy{Permits: true})
-	job := client.Service("pay").WithWait(time.Hour)
-	ctx := holdPermit(t, job)
-	agent.Set(testkit.Policy{Permits: true, Holds: true})
-	for _, want := range []bool{true, false} {
-		if err := fail(ctx, job, io.EOF); err != io.EOF || (breakerd.Retries{Service: job}).Allows(ctx, err) != want {
-			t.Error(err, want)
+	virtual.Run(t, func(t *testing.T) {
+		agent, client := testkit.Connect(t, testkit.Policy{Permits: true})
+		job := client.Service("pay").WithWait(time.Hour)
+		ctx := holdPermit(t, job)
+		agent.Set(testkit.Policy{Permits: true, Holds: true})
+		for _, want := range []bool{true, false} {
+			if err := fail(ctx, job, io.EOF); err != io.EOF || (breakerd.Retries{Service: job}).Allows(ctx, err) != want {
+				t.Error(err, want)
+			}
 		}
-	}
-	agent.Set(testkit.Policy{State: "forced_open"})
-	expectRejectionAfter(ctx, t, client.Service("pay"), 0)
-	testkit.ExpectResults(t, agent, client, "failure failure")
+		agent.Set(testkit.Policy{State: "forced_open"})
+		expectRejectionAfter(ctx, t, client.Service("pay"), 0)
+		testkit.ExpectResults(t, agent, client, "failure failure")
+	})
 }
 
 func TestCallAfterTenFailuresAsksAgent(t *testing.T) {
-	agent, client := testkit.Connect(t, testkit.Policy{})
-	ctx, pay := context.Background(), client.Service("pay")
-	_, _ = fail(ctx, pay, io.EOF), fail(ctx, pay, nil)
-	agent.Set(testkit.Policy{State: "forced_open"})
-	expectRejectionAfter(ctx, t, pay, 10)
-	expectRejectionAfter(ctx, t, pay, 10)
+	virtual.Run(t, func(t *testing.T) {
+		agent, client := testkit.Connect(t, testkit.Policy{})
+		ctx, pay := context.Background(), client.Service("pay")
+		_, _ = fail(ctx, pay, io.EOF), fail(ctx, pay, nil)
+		agent.Set(testkit.Policy{State: "forced_open"})
+		expectRejectionAfter(ctx, t, pay, 10)
+		expectRejectionAfter(ctx, t, pay, 10)
+	})
 }

@@ -12,6 +12,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"example.com/breakerd/internal/testkit/virtual"
 )
 
 func failAt(service *Service, instance string) {
@@ -19,34 +21,38 @@ func failAt(service *Service, instance string) {
 }
 
 func TestFailingInstanceGetsOneTrialPerInterval(t *testing.T) {
-	api := NewFake().Service("api")
-	for range failingAfter {
-		failAt(api, "a")
-	}
-	table, got := api.agent.instancesOf(api), ""
-	due := table.byName["a"].nextTrial
-	for _, at := range []time.Duration{due - 1, due, due, due + trialInterval} {
-		c := choice{service: api, table: table, offered: []string{"a", "b"}, isOrdered: true}
-		c.pick(filter{at: at})
-		got += c.instance.name
-	}
-	if got != "baba" {
-		t.Error(got)
-	}
+	virtual.Run(t, func(t *testing.T) {
+		api := NewFake().Service("api")
+		for range failingAfter {
+			failAt(api, "a")
+		}
+		table, got := api.agent.instancesOf(api), ""
+		due := table.byName["a"].nextTrial
+		for _, at := range []time.Duration{due - 1, due, due, due + trialInterval} {
+			c := choice{service: api, table: table, offered: []string{"a", "b"}, isOrdered: true}
+			c.pick(filter{at: at})
+			got += c.instance.name
+		}
+		if got != "baba" {
+			t.Error(got)
+		}
+	})
 }
 
 func TestInstanceIsAvoidedWhenBackoffEnds(t *testing.T) {
-	api := NewFake().Service("api")
-	failAt(api, "a")
-	Retries{Service: api}.Wait(1, io.EOF)
-	failures := &api.agent.instancesOf(api).failures
-	failures.noteRetry(context.Background())
-	due := failures.due[0].at
-	for step, at := range []time.Duration{due - 1, due, due + retryLateness} {
-		if avoided := failures.toAvoid(context.Background(), at); len(avoided) != step%2 {
-			t.Error(step, avoided)
+	virtual.Run(t, func(t *testing.T) {
+		api := NewFake().Service("api")
+		failAt(api, "a")
+		Retries{Service: api}.Wait(1, io.EOF)
+		failures := &api.agent.instancesOf(api).failures
+		failures.noteRetry(context.Background())
+		due := failures.due[0].at
+		for step, at := range []time.Duration{due - 1, due, due + retryLateness} {
+			if avoided := failures.toAvoid(context.Background(), at); len(avoided) != step%2 {
+				t.Error(step, avoided)
+			}
 		}
-	}
+	})
 }
 
 func TestInstancesAreBoundedAndForgotten(t *testing.T) {
@@ -75,46 +81,50 @@ func TestShuffleIsRestored(t *testing.T) {
 }
 
 func TestWeightsAreRenewedAndExpire(t *testing.T) {
-	l, pay := unconnected()
-	l.receive(fields{"heartbeat", "8"})
-	began := now()
-	for _, step := range []struct {
-		second, offered int
-		line            string
-		hasCopy         bool
-	}{
-		{0, 3, "choosing\tpay\t3\n", false}, {1, 2, "", true}, {5, 1, "choosing\tpay\t2\n", true},
-		{6, 3, "choosing\tpay\t3\n", true}, {56, 1, "choosing\tpay\t1\n", false},
-	} {
-		hasCopy := l.tallyOf(pay).requestWeights(began+time.Duration(step.second)*time.Second, step.offered)
-		if batch, _ := l.nextBatch(); string(batch) != step.line || hasCopy != step.hasCopy {
-			t.Errorf("%v: %q, %v", step, batch, hasCopy)
+	virtual.Run(t, func(t *testing.T) {
+		l, pay := unconnected()
+		l.receive(fields{"heartbeat", "8"})
+		began := now()
+		for _, step := range []struct {
+			second, offered int
+			line            string
+			hasCopy         bool
+		}{
+			{0, 3, "choosing\tpay\t3\n", false}, {1, 2, "", true}, {5, 1, "choosing\tpay\t2\n", true},
+			{6, 3, "choosing\tpay\t3\n", true}, {56, 1, "choosing\tpay\t1\n", false},
+		} {
+			hasCopy := l.tallyOf(pay).requestWeights(began+time.Duration(step.second)*time.Second, step.offered)
+			if batch, _ := l.nextBatch(); string(batch) != step.line || hasCopy != step.hasCopy {
+				t.Errorf("%v: %q, %v", step, batch, hasCopy)
+			}
+			l.receive(fields{"weights", "pay"})
 		}
-		l.receive(fields{"weights", "pay"})
-	}
+	})
 }
 
 func TestLookupsAreSplitAndRepeatedLater(t *testing.T) {
-	l, pay := unconnected()
-	var addresses []string
-	for index := range 65 {
-		addresses = append(addresses, fmt.Sprintf("10.0.0.%d:80", 100+index))
-	}
-	lines := "lookup\tpay\tpay:80\t0\t" + strings.Join(addresses[:64], ",") + "\nlookup\tpay\tpay:80\t1\t10.0.0.164:80\n"
-	for _, step := range []struct {
-		second   time.Duration
-		connects bool
-		lines    string
-	}{{0, false, ""}, {1, true, lines}, {5, false, ""}, {6, false, lines}, {7, true, lines}} {
-		if step.connects {
-			l.lose("restarted")
-			l.receive(fields{"heartbeat", "8"})
+	virtual.Run(t, func(t *testing.T) {
+		l, pay := unconnected()
+		var addresses []string
+		for index := range 65 {
+			addresses = append(addresses, fmt.Sprintf("10.0.0.%d:80", 100+index))
 		}
-		l.instancesOf(pay).reportLookup("pay:80", addresses, step.second*time.Second)
-		if got := string(l.instancesOf(pay).drain(nil)); got != step.lines {
-			t.Errorf("after %d s: %q", step.second, got)
+		lines := "lookup\tpay\tpay:80\t0\t" + strings.Join(addresses[:64], ",") + "\nlookup\tpay\tpay:80\t1\t10.0.0.164:80\n"
+		for _, step := range []struct {
+			second   time.Duration
+			connects bool
+			lines    string
+		}{{0, false, ""}, {1, true, lines}, {5, false, ""}, {6, false, lines}, {7, true, lines}} {
+			if step.connects {
+				l.lose("restarted")
+				l.receive(fields{"heartbeat", "8"})
+			}
+			l.instancesOf(pay).reportLookup("pay:80", addresses, step.second*time.Second)
+			if got := string(l.instancesOf(pay).drain(nil)); got != step.lines {
+				t.Errorf("after %d s: %q", step.second, got)
+			}
 		}
-	}
+	})
 }
 
 func TestInstancesAreNamedAsTheTableSays(t *testing.T) {

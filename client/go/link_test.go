@@ -8,6 +8,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"example.com/breakerd/internal/testkit/virtual"
 )
 
 const closedLine = "decision\tpay\td1\t1000000\t\t1\tnone\t0\tpay\tclosed"
@@ -21,51 +23,57 @@ func unconnected() (*link, *Service) {
 }
 
 func TestSuccessesAreCountedWhileDecisionsChange(t *testing.T) {
-	l, pay := unconnected()
-	l.receive(strings.Split(closedLine, "\t"))
-	var callers sync.WaitGroup
-	for range 4 {
-		callers.Go(func() {
-			for call := range 5_000 {
-				if _, _ = Do(context.Background(), pay, func(context.Context) (int, error) { return 0, nil }); call%7 == 0 {
-					l.receive(strings.Split(closedLine, "\t"))
+	virtual.Run(t, func(t *testing.T) {
+		l, pay := unconnected()
+		l.receive(strings.Split(closedLine, "\t"))
+		var callers sync.WaitGroup
+		for range 4 {
+			callers.Go(func() {
+				for call := range 5_000 {
+					if _, _ = Do(context.Background(), pay, func(context.Context) (int, error) { return 0, nil }); call%7 == 0 {
+						l.receive(strings.Split(closedLine, "\t"))
+					}
 				}
-			}
-		})
-	}
-	callers.Wait()
-	_, _ = Do(context.Background(), pay, func(context.Context) (int, error) { return 0, io.EOF })
-	batch, outcomes := l.nextBatch()
-	lines := strings.Split(string(batch), "\n")
-	if outcomes != 20_001 || !strings.HasPrefix(lines[0], "used\tpay\t20001\t0\t0\t") || !strings.HasPrefix(lines[len(lines)-2], "report") {
-		t.Error(outcomes, "outcomes in", lines)
-	}
+			})
+		}
+		callers.Wait()
+		_, _ = Do(context.Background(), pay, func(context.Context) (int, error) { return 0, io.EOF })
+		batch, outcomes := l.nextBatch()
+		lines := strings.Split(string(batch), "\n")
+		if outcomes != 20_001 || !strings.HasPrefix(lines[0], "used\tpay\t20001\t0\t0\t") || !strings.HasPrefix(lines[len(lines)-2], "report") {
+			t.Error(outcomes, "outcomes in", lines)
+		}
+	})
 }
 
 func TestFirstCallAfterRetryHintAsksAgent(t *testing.T) {
-	l, pay := unconnected()
-	l.problem = notResponding
-	l.receive(strings.Split("decision pay d1 0  0 none 0 pay open failure_rate own 120000000 down", " "))
-	for minutes, code := range []string{"failure_rate", "failure_rate", "unconfirmed", "failure_rate"} {
-		_, err := Do(context.Background(), pay, func(context.Context) (int, error) { return 0, nil })
-		left := time.Duration(max(2-minutes, 0)) * time.Minute
-		var rejected *RejectedError
-		if !errors.As(err, &rejected) || rejected.Code != code || rejected.RetryAfter.Round(time.Minute) != left {
-			t.Fatalf("after %d minutes: %#v", minutes, err)
+	virtual.Run(t, func(t *testing.T) {
+		l, pay := unconnected()
+		l.problem = notResponding
+		l.receive(strings.Split("decision pay d1 0  0 none 0 pay open failure_rate own 120000000 down", " "))
+		for minutes, code := range []string{"failure_rate", "failure_rate", "unconfirmed", "failure_rate"} {
+			_, err := Do(context.Background(), pay, func(context.Context) (int, error) { return 0, nil })
+			left := time.Duration(max(2-minutes, 0)) * time.Minute
+			var rejected *RejectedError
+			if !errors.As(err, &rejected) || rejected.Code != code || rejected.RetryAfter != left {
+				t.Fatalf("after %d minutes: %#v", minutes, err)
+			}
+			time.Sleep(time.Minute)
 		}
-		l.tallyOf(pay).decision.Load().received -= time.Minute
-	}
+	})
 }
 
 func TestHeartbeatRenewsASubscriptionOnce(t *testing.T) {
-	l, _ := unconnected()
-	(&Client{agent: l}).Listen(func(context.Context, Event) {})
-	for _, want := range []string{"watch\tpay\n", ""} {
-		l.receive(fields{"heartbeat", "8"})
-		if batch, _ := l.nextBatch(); string(batch) != want {
-			t.Errorf("sent %q, want %q", batch, want)
+	virtual.Run(t, func(t *testing.T) {
+		l, _ := unconnected()
+		(&Client{agent: l}).Listen(func(context.Context, Event) {})
+		for _, want := range []string{"watch\tpay\n", ""} {
+			l.receive(fields{"heartbeat", "8"})
+			if batch, _ := l.nextBatch(); string(batch) != want {
+				t.Errorf("sent %q, want %q", batch, want)
+			}
 		}
-	}
+	})
 }
 
 func TestOverdueLocalProbeStillCounts(t *testing.T) {
@@ -99,16 +107,19 @@ func TestLocalBreakerExcusesFullPoolWhileServiceAnswers(t *testing.T) {
 }
 
 func TestOnlySuccessiveEarlyBreaksAreStrikes(t *testing.T) {
-	var streams eventStreams
-	for index, row := range []struct {
-		age, silence time.Duration
-		want         int64
-	}{{6 * time.Second, 0, 0}, {3 * time.Second, 3 * time.Second, 0}, {0, 0, 1}, {time.Second, 0, 1}, {0, 0, 2}} {
-		(&streamWatch{streams: &streams, began: now() - row.age, lastData: now() - row.silence}).end(streamBroken)
-		if got := streams.strikes.count.Load(); got != row.want {
-			t.Error(index, got)
+	virtual.Run(t, func(t *testing.T) {
+		var streams eventStreams
+		for index, row := range []struct {
+			age, silence time.Duration
+			want         int64
+		}{{6 * time.Second, 0, 0}, {3 * time.Second, 3 * time.Second, 0}, {0, 0, 1}, {time.Second, 0, 1}, {0, 0, 2}} {
+			time.Sleep(time.Millisecond) // Only a stream that began after the last strike counts.
+			(&streamWatch{streams: &streams, began: now() - row.age, lastData: now() - row.silence}).end(streamBroken)
+			if got := streams.strikes.count.Load(); got != row.want {
+				t.Error(index, got)
+			}
 		}
-	}
+	})
 }
 
 func FuzzLinesKeepTheCacheWithinItsRule(f *testing.F) {
@@ -127,11 +138,13 @@ func FuzzLinesKeepTheCacheWithinItsRule(f *testing.F) {
 }
 
 func TestWaiterCutsTheBackoffShort(t *testing.T) {
-	l := &link{}
-	ctx, cancel := context.WithTimeout(context.Background(), 20*time.Second)
-	defer cancel()
-	time.AfterFunc(2*pauseMin, func() { l.pool.permitWaiters.Add(1) })
-	if l.backOff(ctx, time.Hour); ctx.Err() != nil || l.pool.permitWaiters.Load() == 0 {
-		t.Error("the backoff must last until a call waits")
-	}
+	virtual.Run(t, func(t *testing.T) {
+		l := &link{}
+		ctx, cancel := context.WithTimeout(context.Background(), 20*time.Second)
+		defer cancel()
+		time.AfterFunc(2*pauseMin, func() { l.pool.permitWaiters.Add(1) })
+		if l.backOff(ctx, time.Hour); ctx.Err() != nil || l.pool.permitWaiters.Load() == 0 {
+			t.Error("the backoff must last until a call waits")
+		}
+	})
 }

@@ -7,30 +7,32 @@ import (
 	"net/http"
 	"strings"
 	"testing"
-	"time"
 
 	"example.com/breakerd"
 	"example.com/breakerd/internal/testkit"
+	"example.com/breakerd/internal/testkit/virtual"
 )
 
 func TestMistakeAffectsOneCallAndIsLoggedOnce(t *testing.T) {
-	var log strings.Builder
-	agent := testkit.NewAgent(t, testkit.Policy{})
-	agent.Start(t)
-	client := breakerd.New(breakerd.Options{Socket: agent.Socket, Deadline: time.Minute, Logger: slog.New(slog.NewTextHandler(&log, nil))})
-	defer client.Close()
-	ctx, service := context.Background(), client.Service("db")
-	_ = fail(ctx, service, breakerd.WithOutcome(io.EOF, breakerd.Outcome{Result: "ignore"}))
-	testkit.Must(service.Acquire(ctx)).Report(breakerd.Outcome{})
-	testkit.Must(service.Acquire(ctx)).Report(breakerd.Outcome{Result: breakerd.Throttled, Kind: "a\t\n\xff", RetryAfter: -1})
-	client.Flush()
-	s := newSite(t, client, false)
-	s.Transport.(*breakerd.Transport).Name = func(*http.Request) string { panic("bug") }
-	s.read(s.Get(s.url))
-	testkit.ExpectResults(t, agent, client, "failure ignored throttled success")
-	if strings.Count(log.String(), "unknown result") != 1 || !strings.Contains(log.String(), "panic=bug") || agent.Reports()[2].Kind != "a  \ufffd" {
-		t.Error(log.String(), agent.Reports())
-	}
+	virtual.Run(t, func(t *testing.T) {
+		var log strings.Builder
+		agent := testkit.NewAgent(t, testkit.Policy{})
+		agent.Start(t)
+		client := breakerd.New(breakerd.Options{Socket: agent.Socket, Logger: slog.New(slog.NewTextHandler(&log, nil))})
+		defer client.Close()
+		ctx, service := context.Background(), client.Service("db")
+		_ = fail(ctx, service, breakerd.WithOutcome(io.EOF, breakerd.Outcome{Result: "ignore"}))
+		testkit.Must(service.Acquire(ctx)).Report(breakerd.Outcome{})
+		testkit.Must(service.Acquire(ctx)).Report(breakerd.Outcome{Result: breakerd.Throttled, Kind: "a\t\n\xff", RetryAfter: -1})
+		client.Flush()
+		s := newSite(t, client, false)
+		s.Transport.(*breakerd.Transport).Name = func(*http.Request) string { panic("bug") }
+		s.read(s.Get(s.url))
+		testkit.ExpectResults(t, agent, client, "failure ignored throttled success")
+		if strings.Count(log.String(), "unknown result") != 1 || !strings.Contains(log.String(), "panic=bug") || agent.Reports()[2].Kind != "a  \ufffd" {
+			t.Error(log.String(), agent.Reports())
+		}
+	})
 }
 
 func TestFakeRejectsTheNamesThatTheAgentRejects(t *testing.T) {

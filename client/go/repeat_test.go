@@ -16,6 +16,7 @@ import (
 
 	"example.com/breakerd"
 	"example.com/breakerd/internal/testkit"
+	"example.com/breakerd/internal/testkit/virtual"
 )
 
 type step = func(context.Context) (string, error)
@@ -97,36 +98,42 @@ func (r *repeating) lines(verb string) string {
 }
 
 func TestRepeatFollowsFailureOnlyWithOption(t *testing.T) {
-	r := newRepeating(t, func(p *testkit.Policy) { p.Weights = "weight api f 1000000 1 0\nweight api o 0 0 1\n" + equalWeights })
-	expectText(t, firstOf(r.client.Service("api"), "ab", "a", 1)+firstOf(r.api, "aafo", "a", 1), "aa")
-	expectText(t, firstOf(r.api, "aafobc", "a", 1)+firstOf(r.api, "abc", "ab", 1), "ba")
-	r.expect(strings.Repeat("failure ", 5)+"success", "failed 1, failed 0")
-	expectText(t, anyOf(r.api, "ab", "a", 8), "bbbbbbbb")
+	virtual.Run(t, func(t *testing.T) {
+		r := newRepeating(t, func(p *testkit.Policy) { p.Weights = "weight api f 1000000 1 0\nweight api o 0 0 1\n" + equalWeights })
+		expectText(t, firstOf(r.client.Service("api"), "ab", "a", 1)+firstOf(r.api, "aafo", "a", 1), "aa")
+		expectText(t, firstOf(r.api, "aafobc", "a", 1)+firstOf(r.api, "abc", "ab", 1), "ba")
+		r.expect(strings.Repeat("failure ", 5)+"success", "failed 1, failed 0")
+		expectText(t, anyOf(r.api, "ab", "a", 8), "bbbbbbbb")
+	})
 }
 
 func TestRepeatLeavesFinalAnswers(t *testing.T) {
-	r := newRepeating(t)
-	later := breakerd.WithOutcome(io.EOF, breakerd.Outcome{Result: breakerd.Failure, RetryAfter: time.Second})
-	for _, err := range []error{nil, statusError(404), statusError(429), later, &breakerd.RejectedError{}, context.Canceled} {
-		expectText(t, resultOf(r.api, answers("a", err), bAnswers), "a")
-	}
-	resultOf(r.api, func(ctx context.Context) (string, error) {
-		return "", errors.New(fail(ctx, r.api, statusError(429)).Error())
-	}, bAnswers)
-	unavailable := func(context.Context) (*http.Response, error) {
-		return &http.Response{StatusCode: 503, Header: http.Header{"Retry-After": {"0"}}}, nil
-	}
-	_, _ = either(context.Background(), r.api, unavailable, unavailable)
-	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Millisecond)
-	defer cancel()
-	_, _ = either(ctx, r.api, hangsUntilCancelled, bAnswers)
-	expectText(t, r.lines("repeated"), "")
+	virtual.Run(t, func(t *testing.T) {
+		r := newRepeating(t)
+		later := breakerd.WithOutcome(io.EOF, breakerd.Outcome{Result: breakerd.Failure, RetryAfter: time.Second})
+		for _, err := range []error{nil, statusError(404), statusError(429), later, &breakerd.RejectedError{}, context.Canceled} {
+			expectText(t, resultOf(r.api, answers("a", err), bAnswers), "a")
+		}
+		resultOf(r.api, func(ctx context.Context) (string, error) {
+			return "", errors.New(fail(ctx, r.api, statusError(429)).Error())
+		}, bAnswers)
+		unavailable := func(context.Context) (*http.Response, error) {
+			return &http.Response{StatusCode: 503, Header: http.Header{"Retry-After": {"0"}}}, nil
+		}
+		_, _ = either(context.Background(), r.api, unavailable, unavailable)
+		ctx, cancel := context.WithTimeout(context.Background(), 10*time.Millisecond)
+		defer cancel()
+		_, _ = either(ctx, r.api, hangsUntilCancelled, bAnswers)
+		expectText(t, r.lines("repeated"), "")
+	})
 }
 
 func TestRepeatGivesEachAttemptThePolicysTimeout(t *testing.T) {
-	r := newRepeating(t, func(p *testkit.Policy) { p.Timeout = 10 * time.Millisecond })
-	resultOf(r.api, hangsUntilCancelled, hangsUntilCancelled)
-	r.expect("timeout timeout", "failed 0")
+	virtual.Run(t, func(t *testing.T) {
+		r := newRepeating(t, func(p *testkit.Policy) { p.Timeout = 10 * time.Millisecond })
+		resultOf(r.api, hangsUntilCancelled, hangsUntilCancelled)
+		r.expect("timeout timeout", "failed 0")
+	})
 }
 
 type closable struct {
@@ -137,26 +144,27 @@ type closable struct {
 func (c *closable) Close() { c.isClosed.Store(true) }
 
 func TestRepeatOvertakesLateAttempt(t *testing.T) {
-	r := newRepeating(t).warm()
-	testkit.ExpectNoGoroutines(t)
-	caller, cancel := context.WithCancel(context.Background())
-	loser, resume := &closable{}, make(chan struct{})
-	winner, _ := either(caller, r.api, func(ctx context.Context) (*closable, error) {
-		<-ctx.Done()
-		<-resume
-		return loser, nil
-	}, func(ctx context.Context) (*closable, error) { return &closable{ctx: ctx}, nil })
-	r.expect("cancelled success", "late 1")
-	close(resume)
-	testkit.WaitFor(t, "the loser to be closed", loser.isClosed.Load)
-	if r.lines("overdue") != "a 1" || !strings.Contains(r.lines("chosen"), "a 1 1 cancelled") {
-		t.Error(r.agent.Lines("overdue", "chosen"))
-	}
-	if winner.isClosed.Load() || winner.ctx.Err() != nil {
-		t.Error("the winner is not usable")
-	}
-	cancel()
-	<-winner.ctx.Done()
+	virtual.Run(t, func(t *testing.T) {
+		r := newRepeating(t).warm()
+		caller, cancel := context.WithCancel(context.Background())
+		loser, resume := &closable{}, make(chan struct{})
+		winner, _ := either(caller, r.api, func(ctx context.Context) (*closable, error) {
+			<-ctx.Done()
+			<-resume
+			return loser, nil
+		}, func(ctx context.Context) (*closable, error) { return &closable{ctx: ctx}, nil })
+		r.expect("cancelled success", "late 1")
+		close(resume)
+		testkit.WaitFor(t, "the loser to be closed", loser.isClosed.Load)
+		if r.lines("overdue") != "a 1" || !strings.Contains(r.lines("chosen"), "a 1 1 cancelled") {
+			t.Error(r.agent.Lines("overdue", "chosen"))
+		}
+		if winner.isClosed.Load() || winner.ctx.Err() != nil {
+			t.Error("the winner is not usable")
+		}
+		cancel()
+		<-winner.ctx.Done()
+	})
 }
 
 // outrun lets the first attempt answer once the second has begun, or after a wait.
@@ -172,116 +180,134 @@ func outrun(api *breakerd.Service, wait time.Duration) string {
 }
 
 func TestRepeatForLatenessStopsUnlessItWins(t *testing.T) {
-	r := newRepeating(t).warm()
-	for range 4 {
-		expectText(t, outrun(r.api, time.Minute), "a")
-	}
-	expectText(t, resultOf(r.api, hangsUntilCancelled, bAnswers), "b")
-	for range 3 {
-		outrun(r.api, time.Minute)
-	}
-	outrun(r.api, 100*time.Millisecond)
-	expectText(t, r.lines("repeated"), "late 0, late 0, late 0, late 0, late 1, late 0, late 0, late 0")
-	expectText(t, fmt.Sprint(strings.Count(r.lines("chosen"), "b ")), "1")
+	virtual.Run(t, func(t *testing.T) {
+		r := newRepeating(t).warm()
+		for range 4 {
+			expectText(t, outrun(r.api, time.Minute), "a")
+		}
+		expectText(t, resultOf(r.api, hangsUntilCancelled, bAnswers), "b")
+		for range 3 {
+			outrun(r.api, time.Minute)
+		}
+		outrun(r.api, 100*time.Millisecond)
+		expectText(t, r.lines("repeated"), "late 0, late 0, late 0, late 0, late 1, late 0, late 0, late 0")
+		expectText(t, fmt.Sprint(strings.Count(r.lines("chosen"), "b ")), "1")
+	})
 }
 
 func TestRepeatNeverFindsTrialLate(t *testing.T) {
-	r := newRepeating(t, func(p *testkit.Policy) { p.Weights = "weight api a 1000000 1 0\n" + equalWeights })
-	r.warmed = len(anyOf(r.api, "ww", "", 10)) // A longer list would renew the weights during the trial's pick.
-	slow := func(context.Context) (string, error) { time.Sleep(200 * time.Millisecond); return "a", nil }
-	expectText(t, resultOf(r.api, slow, bAnswers), "a")
-	expectText(t, resultOf(r.api, aFails, bAnswers), "b")
-	r.expect("failure success success", "failed 1")
+	virtual.Run(t, func(t *testing.T) {
+		r := newRepeating(t, func(p *testkit.Policy) { p.Weights = "weight api a 1000000 1 0\n" + equalWeights })
+		r.warmed = len(anyOf(r.api, "ww", "", 10)) // A longer list would renew the weights during the trial's pick.
+		slow := func(context.Context) (string, error) { time.Sleep(200 * time.Millisecond); return "a", nil }
+		expectText(t, resultOf(r.api, slow, bAnswers), "a")
+		expectText(t, resultOf(r.api, aFails, bAnswers), "b")
+		r.expect("failure success success", "failed 1")
+	})
 }
 
 func TestRepeatCancelsLoserThroughOtherGuards(t *testing.T) {
-	for _, hasInnerGuard := range []bool{false, true} {
-		r, begun := newRepeating(t).warm(), make(chan struct{})
-		hang := func(ctx context.Context) (string, error) { close(begun); return hangsUntilCancelled(ctx) }
-		_, _ = breakerd.Do(context.Background(), r.api, func(ctx context.Context) (string, error) {
-			return either(ctx, r.api, func(ctx context.Context) (string, error) {
-				if hasInnerGuard {
-					return breakerd.Do(ctx, r.api, hang)
-				}
-				return hang(ctx)
-			}, func(context.Context) (string, error) { <-begun; return "b", nil })
-		})
-		r.expect("cancelled success", "late 1")
-	}
+	virtual.Run(t, func(t *testing.T) {
+		for _, hasInnerGuard := range []bool{false, true} {
+			r, begun := newRepeating(t).warm(), make(chan struct{})
+			hang := func(ctx context.Context) (string, error) { close(begun); return hangsUntilCancelled(ctx) }
+			_, _ = breakerd.Do(context.Background(), r.api, func(ctx context.Context) (string, error) {
+				return either(ctx, r.api, func(ctx context.Context) (string, error) {
+					if hasInnerGuard {
+						return breakerd.Do(ctx, r.api, hang)
+					}
+					return hang(ctx)
+				}, func(context.Context) (string, error) { <-begun; return "b", nil })
+			})
+			r.expect("cancelled success", "late 1")
+		}
+	})
 }
 
 func TestRepeatOutwaitsFailureOfEitherAttempt(t *testing.T) {
-	for _, healthy := range []string{"a", "b"} {
-		fake, begun := breakerd.NewFake(), make(chan struct{})
-		api := fake.Service("api").Repeatable()
-		fake.DefaultValue("api", `"default"`)
-		anyOf(api, "w", "", 10)
-		answer, _ := breakerd.DoWithPolicy(context.Background(), api, breakerd.Fallback[string]{}, func(ctx context.Context) (string, error) {
-			return breakerd.ChooseInOrder(ctx, api, []string{"a", "b"}, func(ctx context.Context, instance string) (string, error) {
-				if instance != healthy {
-					<-begun
-					return "", io.EOF
-				}
-				close(begun)
-				testkit.WaitFor(t, "the failure", func() bool { return len(fake.Outcomes("api")) > 10 })
-				return instance, ctx.Err()
+	virtual.Run(t, func(t *testing.T) {
+		for _, healthy := range []string{"a", "b"} {
+			fake, begun := breakerd.NewFake(), make(chan struct{})
+			api := fake.Service("api").Repeatable()
+			fake.DefaultValue("api", `"default"`)
+			anyOf(api, "w", "", 10)
+			answer, _ := breakerd.DoWithPolicy(context.Background(), api, breakerd.Fallback[string]{}, func(ctx context.Context) (string, error) {
+				return breakerd.ChooseInOrder(ctx, api, []string{"a", "b"}, func(ctx context.Context, instance string) (string, error) {
+					if instance != healthy {
+						<-begun
+						return "", io.EOF
+					}
+					close(begun)
+					testkit.WaitFor(t, "the failure", func() bool { return len(fake.Outcomes("api")) > 10 })
+					return instance, ctx.Err()
+				})
 			})
-		})
-		expectText(t, answer.Value, healthy)
-		expectText(t, results(fake, "api"), strings.Repeat("success ", 10)+"failure success ")
-	}
+			expectText(t, answer.Value, healthy)
+			expectText(t, results(fake, "api"), strings.Repeat("success ", 10)+"failure success ")
+		}
+	})
 }
 
 func TestRepeatSpendsRetryBudgetAlsoInJobs(t *testing.T) {
-	r := newRepeating(t)
-	firstOf(r.api.WithWait(time.Hour), "ab", "ab", 30)
-	expectText(t, fmt.Sprint(strings.Count(r.lines("repeated"), "failed")), "12")
+	virtual.Run(t, func(t *testing.T) {
+		r := newRepeating(t)
+		firstOf(r.api.WithWait(time.Hour), "ab", "ab", 30)
+		expectText(t, fmt.Sprint(strings.Count(r.lines("repeated"), "failed")), "12")
+	})
 }
 
 func TestRepeatEarnsAttemptsForQuickFailures(t *testing.T) {
-	expectText(t, firstOf(newRepeating(t).api, "ab", "a", 14), strings.Repeat("b", 14))
+	virtual.Run(t, func(t *testing.T) {
+		expectText(t, firstOf(newRepeating(t).api, "ab", "a", 14), strings.Repeat("b", 14))
+	})
 }
 
 func TestRepeatIsDeniedInOverload(t *testing.T) {
-	for _, change := range []func(*testkit.Policy){
-		func(p *testkit.Policy) { p.State = "ramping" },
-		func(p *testkit.Policy) { p.MayRetry = false },
-		func(p *testkit.Policy) { p.Weights = "weights api 0 0 1000000\n" },
-	} {
-		expectText(t, resultOf(newRepeating(t, change).api, aFails, bAnswers), "a")
-	}
-	r := newRepeating(t, func(p *testkit.Policy) { p.State, p.MayRetry = "half_open", false })
-	expectText(t, resultOf(r.api, func(ctx context.Context) (string, error) {
-		r.agent.Set(closedPolicy())
-		r.client.Flush()
-		return aFails(ctx)
-	}, bAnswers), "a")
-	outrun(r.warm().api.WithPool(1), 50*time.Millisecond)
-	expectText(t, r.lines("repeated"), "")
+	virtual.Run(t, func(t *testing.T) {
+		for _, change := range []func(*testkit.Policy){
+			func(p *testkit.Policy) { p.State = "ramping" },
+			func(p *testkit.Policy) { p.MayRetry = false },
+			func(p *testkit.Policy) { p.Weights = "weights api 0 0 1000000\n" },
+		} {
+			expectText(t, resultOf(newRepeating(t, change).api, aFails, bAnswers), "a")
+		}
+		r := newRepeating(t, func(p *testkit.Policy) { p.State, p.MayRetry = "half_open", false })
+		expectText(t, resultOf(r.api, func(ctx context.Context) (string, error) {
+			r.agent.Set(closedPolicy())
+			r.client.Flush()
+			return aFails(ctx)
+		}, bAnswers), "a")
+		outrun(r.warm().api.WithPool(1), 50*time.Millisecond)
+		expectText(t, r.lines("repeated"), "")
+	})
 }
 
 func TestRepeatAsksAgainAfterSilentRefusals(t *testing.T) {
-	r := newRepeating(t, func(p *testkit.Policy) { p.Slots = 1 }).warm()
-	r.client.Listen(func(_ context.Context, event breakerd.Event) { t.Error(event) })
-	expectText(t, resultOf(r.api, func(ctx context.Context) (string, error) {
-		testkit.WaitFor(t, "more refusals than the credit covers", func() bool { return len(r.agent.Numbers("acquire", 3)) >= 5 })
-		r.agent.Set(closedPolicy())
-		return hangsUntilCancelled(ctx)
-	}, bAnswers), "b")
-	r.expect("cancelled success", "late 1")
-	expectText(t, fmt.Sprint(sum(r.agent.Numbers("used", 3)), r.agent.Lines("waiting")), "0 []")
+	virtual.Run(t, func(t *testing.T) {
+		r := newRepeating(t, func(p *testkit.Policy) { p.Slots = 1 }).warm()
+		r.client.Listen(func(_ context.Context, event breakerd.Event) { t.Error(event) })
+		expectText(t, resultOf(r.api, func(ctx context.Context) (string, error) {
+			testkit.WaitFor(t, "more refusals than the credit covers", func() bool { return len(r.agent.Numbers("acquire", 3)) >= 5 })
+			r.agent.Set(closedPolicy())
+			return hangsUntilCancelled(ctx)
+		}, bAnswers), "b")
+		r.expect("cancelled success", "late 1")
+		expectText(t, fmt.Sprint(sum(r.agent.Numbers("used", 3)), r.agent.Lines("waiting")), "0 []")
+	})
 }
 
 func TestRepeatPassesNoWaitingCall(t *testing.T) {
-	r, waited := newRepeating(t, func(p *testkit.Policy) { p.ForcedOpen = []string{"api/x"} }), make(chan error)
-	ctx, cancel := context.WithCancel(context.Background())
-	go func() { waited <- fail(ctx, r.client.Service("api/x").WithWait(time.Minute), nil) }()
-	expectWaiters(t, r.agent, 1)
-	expectText(t, resultOf(r.api, aFails, bAnswers), "a")
-	cancel()
-	if err := <-waited; !errors.Is(err, context.Canceled) {
-		t.Error(err)
-	}
+	virtual.Run(t, func(t *testing.T) {
+		r, waited := newRepeating(t, func(p *testkit.Policy) { p.ForcedOpen = []string{"api/x"} }), make(chan error)
+		ctx, cancel := context.WithCancel(context.Background())
+		go func() { waited <- fail(ctx, r.client.Service("api/x").WithWait(time.Minute), nil) }()
+		expectWaiters(t, r.agent, 1)
+		expectText(t, resultOf(r.api, aFails, bAnswers), "a")
+		cancel()
+		if err := <-waited; !errors.Is(err, context.Canceled) {
+			t.Error(err)
+		}
+	})
 }
 
 func agentless(t *testing.T) *breakerd.Service {
@@ -294,30 +320,33 @@ func agentless(t *testing.T) *breakerd.Service {
 }
 
 func TestRepeatLearnsFrozenInstanceWithoutAgent(t *testing.T) {
-	api := agentless(t)
-	for range 5 {
-		expectText(t, resultOf(api, hangsUntilCancelled, bAnswers), "b")
-	}
-	expectText(t, firstOf(api, "ab", "", 1), "b")
+	virtual.Run(t, func(t *testing.T) {
+		api := agentless(t)
+		for range 5 {
+			expectText(t, resultOf(api, hangsUntilCancelled, bAnswers), "b")
+		}
+		expectText(t, firstOf(api, "ab", "", 1), "b")
+	})
 }
 
 func TestRepeatPassesOnPanicAndGoexit(t *testing.T) {
-	api := agentless(t)
-	testkit.ExpectNoGoroutines(t)
-	for want, quit := range map[any]step{
-		io.EOF: func(context.Context) (string, error) { panic(io.EOF) },
-		nil:    func(context.Context) (string, error) { runtime.Goexit(); return "", nil },
-	} {
-		for _, steps := range [][2]step{{quit, hangsUntilCancelled}, {aFails, quit}, {hangsUntilCancelled, quit}} {
-			reason := make(chan any)
-			go func() {
-				defer func() { reason <- recover() }()
-				t.Error("returned", resultOf(api, steps[0], steps[1]))
-			}()
-			if got := <-reason; got != want {
-				t.Errorf("got %v, want %v", got, want)
+	virtual.Run(t, func(t *testing.T) {
+		api := agentless(t)
+		for want, quit := range map[any]step{
+			io.EOF: func(context.Context) (string, error) { panic(io.EOF) },
+			nil:    func(context.Context) (string, error) { runtime.Goexit(); return "", nil },
+		} {
+			for _, steps := range [][2]step{{quit, hangsUntilCancelled}, {aFails, quit}, {hangsUntilCancelled, quit}} {
+				reason := make(chan any)
+				go func() {
+					defer func() { reason <- recover() }()
+					t.Error("returned", resultOf(api, steps[0], steps[1]))
+				}()
+				if got := <-reason; got != want {
+					t.Errorf("got %v, want %v", got, want)
+				}
 			}
 		}
-	}
-	expectText(t, resultOf(api, func(ctx context.Context) (string, error) { <-ctx.Done(); panic("too late") }, bAnswers), "b")
+		expectText(t, resultOf(api, func(ctx context.Context) (string, error) { <-ctx.Done(); panic("too late") }, bAnswers), "b")
+	})
 }

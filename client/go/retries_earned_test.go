@@ -8,6 +8,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"example.com/breakerd/internal/testkit/virtual"
 )
 
 func TestEarnedRetriesFollowTheVectors(t *testing.T) {
@@ -47,28 +49,30 @@ func TestEarnedRetriesFollowTheVectors(t *testing.T) {
 }
 
 func TestOnlyTheLoopsOwnNextCallIsItsRetry(t *testing.T) {
-	var loops retryLoops
-	ctx, cancel := context.WithCancel(context.Background())
-	allow := func() {
-		loops.noteFailure(true)
-		loops.decide(ctx, Outcome{Result: Failure}, func(isQuick bool) bool { return isQuick })
-	}
-	if allow(); loops.resume() {
-		t.Error("a call after the last attempt is a retry")
-	}
-	loops.pause(0)
-	other := make(chan bool)
-	go func() { other <- loops.resume() }()
-	if others, own, next := <-other, loops.resume(), loops.resume(); others || !own || next {
-		t.Error(others, own, next)
-	}
-	allow()
-	if loops.pause(time.Hour); loops.resume() {
-		t.Error("a call before the end of the backoff is a retry")
-	}
-	allow()
-	loops.pause(0)
-	if cancel(); loops.resume() {
-		t.Error("a call after a cancelled loop is a retry")
-	}
+	virtual.Run(t, func(t *testing.T) {
+		var loops retryLoops
+		ctx, cancel := context.WithCancel(context.Background())
+		allow := func() {
+			loops.noteFailure(true)
+			loops.decide(ctx, Outcome{Result: Failure}, func(isQuick bool) bool { return isQuick })
+		}
+		if allow(); loops.resume() {
+			t.Error("a call after the last attempt is a retry")
+		}
+		loops.pause(0)
+		other := make(chan bool)
+		go func() { other <- loops.resume() }()
+		if others, own, next := <-other, loops.resume(), loops.resume(); others || !own || next {
+			t.Error(others, own, next)
+		}
+		allow()
+		if loops.pause(time.Hour); loops.resume() {
+			t.Error("a call before the end of the backoff is a retry")
+		}
+		allow()
+		loops.pause(0)
+		if cancel(); loops.resume() {
+			t.Error("a call after a cancelled loop is a retry")
+		}
+	})
 }

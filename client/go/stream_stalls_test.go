@@ -6,12 +6,12 @@ import (
 	"io"
 	"net/http"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
 	"example.com/breakerd"
 	"example.com/breakerd/internal/testkit"
+	"example.com/breakerd/internal/testkit/virtual"
 )
 
 const (
@@ -297,12 +297,9 @@ func newChat(t *testing.T) *chat {
 }
 
 func TestStalledStreams(t *testing.T) {
-	t.Parallel()
-	// The cases only wait, so more of them run at once than t.Parallel allows.
-	var cases sync.WaitGroup
 	for name, run := range stallCases {
-		cases.Go(func() {
-			t.Run(name, func(t *testing.T) {
+		t.Run(name, func(t *testing.T) {
+			virtual.Run(t, func(t *testing.T) {
 				c := newChat(t)
 				for range 6 {
 					c.start().readEvent().finish()
@@ -313,20 +310,20 @@ func TestStalledStreams(t *testing.T) {
 			})
 		})
 	}
-	cases.Wait()
 }
 
 func TestSubscriptionThatReconnectsAtEachTimeoutNeverStalls(t *testing.T) {
-	t.Parallel()
-	c := newChat(t)
-	for round := range 8 {
-		s := c.start()
-		if round != 6 {
-			s.readEvent()
+	virtual.Run(t, func(t *testing.T) {
+		c := newChat(t)
+		for round := range 8 {
+			s := c.start()
+			if round != 6 {
+				s.readEvent()
+			}
+			_ = s.giveUpAfter(testkit.Stall, s.expire)
+			c.expect("success")
 		}
-		_ = s.giveUpAfter(testkit.Stall, s.expire)
-		c.expect("success")
-	}
+	})
 }
 
 func TestStallCountsForItsAddress(t *testing.T) {

@@ -7,9 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"log"
 	"net/http"
-	"net/http/httptest"
 	"net/http/httptrace"
 	"net/url"
 	"strings"
@@ -20,6 +18,7 @@ import (
 
 	"example.com/breakerd"
 	"example.com/breakerd/internal/testkit"
+	"example.com/breakerd/internal/testkit/virtual"
 )
 
 // site is a server and its client, and a record of what both have seen.
@@ -37,18 +36,21 @@ func newSite(t *testing.T, client *breakerd.Client, isHTTP2 bool) *site {
 	s := &site{arrived: make(chan struct{}, 8)}
 	s.ctx, s.expire = testkit.Deadline(context.Background())
 	s.ctx, s.cancel = context.WithCancel(s.ctx)
-	server := httptest.NewUnstartedServer(s)
-	server.Config.ErrorLog = log.New(io.Discard, "", 0)
-	if server.EnableHTTP2 = isHTTP2; isHTTP2 {
-		server.StartTLS()
-	} else {
-		server.Start()
+	scheme := "http"
+	if isHTTP2 {
+		scheme = "https"
 	}
-	s.url, s.Client = server.URL, &http.Client{Transport: server.Client().Transport}
+	s.url, s.Client = serve(t, scheme, s), &http.Client{Transport: inMemory()}
 	if client != nil {
 		s.Transport = &breakerd.Transport{Client: client, Base: s.Transport, Name: func(*http.Request) string { return testkit.Service }}
 	}
-	t.Cleanup(func() { s.cancel(); server.Close() })
+	t.Cleanup(s.cancel)
+	return s
+}
+
+// withoutDraining allows a Close during a Read. net/http would wait for a timer and a mutex, which stops virtual time.
+func (s *site) withoutDraining() *site {
+	s.Transport.(*breakerd.Transport).Base.(*http.Transport).DisableKeepAlives = true
 	return s
 }
 
@@ -239,99 +241,108 @@ func TestTransportChangesNothing(t *testing.T) {
 }
 
 func TestPolicyTimeoutLimitsOnlyWaitsForTheService(t *testing.T) {
-	t.Parallel()
-	agent, client := testkit.Connect(t, testkit.Policy{Timeout: time.Second})
-	s := newSite(t, client, false)
-	late := s.begin("/large")
-	_, silent := s.send("/silent", nil)
-	_, stalled := io.ReadAll(s.begin("/stalled").Body)
-	if _, err := io.ReadAll(late.Body); err != nil || !errors.Is(silent, context.DeadlineExceeded) || stalled != context.DeadlineExceeded {
-		t.Error(err, silent, stalled)
-	}
-	if client.Flush(); strings.Count(agent.Results(), "timeout") != 2 || !strings.Contains(agent.Results(), "success") {
-		t.Error(agent.Results())
-	}
+	virtual.Run(t, func(t *testing.T) {
+		agent, client := testkit.Connect(t, testkit.Policy{Timeout: time.Second})
+		s := newSite(t, client, false)
+		late := s.begin("/large")
+		_, silent := s.send("/silent", nil)
+		_, stalled := io.ReadAll(s.begin("/stalled").Body)
+		if _, err := io.ReadAll(late.Body); err != nil || !errors.Is(silent, context.DeadlineExceeded) || stalled != context.DeadlineExceeded {
+			t.Error(err, silent, stalled)
+		}
+		if client.Flush(); strings.Count(agent.Results(), "timeout") != 2 || !strings.Contains(agent.Results(), "success") {
+			t.Error(agent.Results())
+		}
+	})
 }
 
 func TestUnreadBodyReturnsItsPermitWithTheLatencyOfItsResponse(t *testing.T) {
-	t.Parallel()
-	agent, client := testkit.Connect(t, testkit.Policy{Permits: true})
-	began := time.Now()
-	newSite(t, client, false).begin("/large")
-	took := time.Since(began)
-	testkit.ExpectResults(t, agent, client, "success")
-	if got := agent.Reports()[0].Took; got > took+500*time.Millisecond {
-		t.Error(got, took)
-	}
+	virtual.Run(t, func(t *testing.T) {
+		agent, client := testkit.Connect(t, testkit.Policy{Permits: true})
+		began := time.Now()
+		newSite(t, client, false).begin("/large")
+		took := time.Since(began)
+		testkit.ExpectResults(t, agent, client, "success")
+		if got := agent.Reports()[0].Took; got != took {
+			t.Error(got, took)
+		}
+	})
 }
 
 func TestUnreadBodyHoldsNoProbeOfAnOuterGuard(t *testing.T) {
-	t.Parallel()
-	agent, client := testkit.Connect(t, testkit.Policy{State: "half_open"})
-	s := newSite(t, client, false)
-	ctx := s.ctx
-	for range 8 {
-		s.ctx = testkit.Must(client.Service(testkit.Service).Acquire(ctx)).Context()
-		testkit.Must(s.send("/stalled", nil))
-	}
-	testkit.ExpectResults(t, agent, client, "success"+strings.Repeat(" success", 7))
+	virtual.Run(t, func(t *testing.T) {
+		agent, client := testkit.Connect(t, testkit.Policy{State: "half_open"})
+		s := newSite(t, client, false)
+		ctx := s.ctx
+		for range 8 {
+			permit := testkit.Must(client.Service(testkit.Service).Acquire(ctx))
+			defer permit.ReportError(nil)
+			s.ctx = permit.Context()
+			testkit.Must(s.send("/stalled", nil))
+		}
+		testkit.ExpectResults(t, agent, client, "success"+strings.Repeat(" success", 7))
+	})
 }
 
 func TestFailedSourceIsNoFailureOfAnOuterGuard(t *testing.T) {
-	fake := breakerd.NewFake()
-	s := newSite(t, fake.Client, false)
-	_, err := breakerd.Do(s.ctx, fake.Service(testkit.Service), func(ctx context.Context) (*http.Response, error) {
-		s.ctx = ctx
-		response, first := s.send("/silent", iotest.ErrReader(io.ErrClosedPipe))
-		s.read(s.send("/silent", iotest.ErrReader(io.ErrNoProgress)))
-		return response, first
+	virtual.Run(t, func(t *testing.T) {
+		fake := breakerd.NewFake()
+		s := newSite(t, fake.Client, false)
+		_, err := breakerd.Do(s.ctx, fake.Service(testkit.Service), func(ctx context.Context) (*http.Response, error) {
+			s.ctx = ctx
+			response, first := s.send("/silent", iotest.ErrReader(io.ErrClosedPipe))
+			s.read(s.send("/silent", iotest.ErrReader(io.ErrNoProgress)))
+			return response, first
+		})
+		if got := results(fake, testkit.Service); got != "" || !errors.Is(err, io.ErrClosedPipe) {
+			t.Error(got, err)
+		}
 	})
-	if got := results(fake, testkit.Service); got != "" || !errors.Is(err, io.ErrClosedPipe) {
-		t.Error(got, err)
-	}
 }
 
 func TestClosedBodyIsNoFailureOfAnOuterGuard(t *testing.T) {
-	t.Parallel()
-	for mediaType, closeBody := range map[string]func(*site, io.Closer){
-		"text/plain":        func(_ *site, body io.Closer) { _ = body.Close() },
-		"text/event-stream": func(s *site, body io.Closer) { s.later(func() { _ = body.Close() }) },
-	} {
-		for _, isHTTP2 := range []bool{false, true} {
-			fake := breakerd.NewFake()
-			s := newSite(t, fake.Client, isHTTP2)
-			_, err := breakerd.DoWithFallback(s.ctx, fake.Service(testkit.Service), func(ctx context.Context) ([]byte, error) {
-				s.ctx = ctx
-				body := s.begin("/stalled", with("Accept", mediaType)).Body
-				closeBody(s, body)
-				return io.ReadAll(body)
-			}, func(error) ([]byte, error) { return nil, nil })
-			if got := results(fake, testkit.Service); got != "success " || err == nil {
-				t.Error(mediaType, isHTTP2, got, err)
+	virtual.Run(t, func(t *testing.T) {
+		for mediaType, closeBody := range map[string]func(*site, io.Closer){
+			"text/plain":        func(_ *site, body io.Closer) { _ = body.Close() },
+			"text/event-stream": func(s *site, body io.Closer) { s.later(func() { _ = body.Close() }) },
+		} {
+			for _, isHTTP2 := range []bool{false, true} {
+				fake := breakerd.NewFake()
+				s := newSite(t, fake.Client, isHTTP2).withoutDraining()
+				_, err := breakerd.DoWithFallback(s.ctx, fake.Service(testkit.Service), func(ctx context.Context) ([]byte, error) {
+					s.ctx = ctx
+					body := s.begin("/stalled", with("Accept", mediaType)).Body
+					closeBody(s, body)
+					return io.ReadAll(body)
+				}, func(error) ([]byte, error) { return nil, nil })
+				if got := results(fake, testkit.Service); got != "success " || err == nil {
+					t.Error(mediaType, isHTTP2, got, err)
+				}
 			}
 		}
-	}
+	})
 }
 
 func TestStalledBodyIsAlsoAbandonedInAnOuterGuard(t *testing.T) {
-	t.Parallel()
-	for name, leave := range map[string]func(io.Closer, context.CancelCauseFunc){
-		"Close":  func(body io.Closer, _ context.CancelCauseFunc) { _ = body.Close() },
-		"cancel": func(_ io.Closer, cancel context.CancelCauseFunc) { cancel(io.ErrNoProgress) },
-	} {
-		for _, isHTTP2 := range []bool{false, true} {
-			fake := breakerd.NewFake()
-			s := newSite(t, fake.Client, isHTTP2)
-			_, err := breakerd.DoWithFallback(s.ctx, fake.Service(testkit.Service), func(ctx context.Context) ([]byte, error) {
-				ctx, cancel := context.WithCancelCause(ctx)
-				s.ctx = ctx
-				body := testkit.Must(s.send("/stalled", nil)).Body
-				time.AfterFunc(3*testkit.Stall, func() { leave(body, cancel) })
-				return io.ReadAll(body)
-			}, func(error) ([]byte, error) { return nil, nil })
-			if got := results(fake, testkit.Service); got != "abandoned " || err != nil {
-				t.Error(name, isHTTP2, got, err)
+	virtual.Run(t, func(t *testing.T) {
+		for name, leave := range map[string]func(io.Closer, context.CancelCauseFunc){
+			"Close":  func(body io.Closer, _ context.CancelCauseFunc) { _ = body.Close() },
+			"cancel": func(_ io.Closer, cancel context.CancelCauseFunc) { cancel(io.ErrNoProgress) },
+		} {
+			for _, isHTTP2 := range []bool{false, true} {
+				fake := breakerd.NewFake()
+				s := newSite(t, fake.Client, isHTTP2).withoutDraining()
+				_, err := breakerd.DoWithFallback(s.ctx, fake.Service(testkit.Service), func(ctx context.Context) ([]byte, error) {
+					ctx, cancel := context.WithCancelCause(ctx)
+					s.ctx = ctx
+					body := testkit.Must(s.send("/stalled", nil)).Body
+					time.AfterFunc(3*testkit.Stall, func() { leave(body, cancel) })
+					return io.ReadAll(body)
+				}, func(error) ([]byte, error) { return nil, nil })
+				if got := results(fake, testkit.Service); got != "abandoned " || err != nil {
+					t.Error(name, isHTTP2, got, err)
+				}
 			}
 		}
-	}
+	})
 }

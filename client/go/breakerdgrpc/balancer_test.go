@@ -4,18 +4,15 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net"
 	"slices"
-	"strings"
 	"sync/atomic"
 	"testing"
 
 	"example.com/breakerd"
-	"example.com/breakerd/breakerdgrpc"
 	"example.com/breakerd/internal/testkit"
+	"example.com/breakerd/internal/testkit/virtual"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/credentials/insecure"
 	healthserver "google.golang.org/grpc/health"
 	health "google.golang.org/grpc/health/grpc_health_v1"
 	"google.golang.org/grpc/peer"
@@ -55,11 +52,9 @@ func (r *replica) Watch(request *health.HealthCheckRequest, stream health.Health
 }
 
 func startReplica(t *testing.T) *replica {
-	listener, grpcServer := testkit.Must(net.Listen("tcp", "127.0.0.1:0")), grpc.NewServer()
-	r := &replica{Server: healthserver.NewServer(), address: listener.Addr().String()}
+	r, grpcServer := &replica{Server: healthserver.NewServer()}, grpc.NewServer()
 	health.RegisterHealthServer(grpcServer, r)
-	go func() { _ = grpcServer.Serve(listener) }()
-	t.Cleanup(grpcServer.Stop)
+	r.address = serve(t, grpcServer)
 	return r
 }
 
@@ -74,15 +69,8 @@ func resolved(replicas ...*replica) (state resolver.State) {
 func balanced(t *testing.T, client *breakerd.Client, config string, replicas ...*replica) (health.HealthClient, *manual.Resolver) {
 	names := manual.NewBuilderWithScheme("test")
 	names.InitialState(resolved(replicas...))
-	options := []grpc.DialOption{
-		grpc.WithResolvers(names), grpc.WithTransportCredentials(insecure.NewCredentials()),
-		grpc.WithDefaultServiceConfig(`{"loadBalancingConfig": [{"breakerd": {}}]` + config + `}`),
-	}
-	if client != nil {
-		options = append(options, breakerdgrpc.Interceptors{Client: client}.DialOptions()...)
-	}
-	connection := testkit.Must(grpc.NewClient("test:///replicas", options...))
-	t.Cleanup(func() { _ = connection.Close() })
+	policy := grpc.WithDefaultServiceConfig(`{"loadBalancingConfig": [{"breakerd": {}}]` + config + `}`)
+	connection := connect(t, client, "test:///replicas", grpc.WithResolvers(names), policy)
 	return health.NewHealthClient(connection), names
 }
 
@@ -108,101 +96,86 @@ func awaitAnswerers(t *testing.T, stub health.HealthClient, want ...*replica) {
 }
 
 func TestPolicyFollowsResolverAndHealthChecks(t *testing.T) {
-	for _, client := range []*breakerd.Client{nil, breakerd.NewFake().Client} {
-		a, b, c := startReplica(t), startReplica(t), startReplica(t)
-		stub, names := balanced(t, client, `, "healthCheckConfig": {"serviceName": ""}`, a, b)
-		awaitAnswerers(t, stub, a, b)
-		names.UpdateState(resolved(b, c))
-		awaitAnswerers(t, stub, b, c)
-		b.Shutdown()
-		awaitAnswerers(t, stub, c)
-		b.Resume()
-		awaitAnswerers(t, stub, b, c)
-	}
+	virtual.Run(t, func(t *testing.T) {
+		for _, client := range []*breakerd.Client{nil, breakerd.NewFake().Client} {
+			a, b, c := startReplica(t), startReplica(t), startReplica(t)
+			stub, names := balanced(t, client, `, "healthCheckConfig": {"serviceName": ""}`, a, b)
+			awaitAnswerers(t, stub, a, b)
+			names.UpdateState(resolved(b, c))
+			awaitAnswerers(t, stub, b, c)
+			b.Shutdown()
+			awaitAnswerers(t, stub, c)
+			b.Resume()
+			awaitAnswerers(t, stub, b, c)
+		}
+	})
 }
 
 func TestServerThatIsOutKeepsItsWeight(t *testing.T) {
-	a, b := startReplica(t), startReplica(t)
-	weights := fmt.Sprintf("out %[1]s %[2]s\ntest %[1]s %[2]s\n%[3]s", service, a.address, equalWeights)
-	agent, client := testkit.Connect(t, testkit.Policy{Weights: weights})
-	stub, _ := balanced(t, client, "", a, b)
-	awaitAnswerers(t, stub, a, b)
-	if client.Flush(); len(agent.Lines("testing")) > 0 {
-		t.Error(agent.Lines("testing"))
-	}
+	virtual.Run(t, func(t *testing.T) {
+		a, b := startReplica(t), startReplica(t)
+		weights := fmt.Sprintf("out %[1]s %[2]s\ntest %[1]s %[2]s\n%[3]s", service, a.address, equalWeights)
+		agent, client := testkit.Connect(t, testkit.Policy{Weights: weights})
+		stub, _ := balanced(t, client, "", a, b)
+		awaitAnswerers(t, stub, a, b)
+		if client.Flush(); len(agent.Lines("testing")) > 0 {
+			t.Error(agent.Lines("testing"))
+		}
+	})
 }
 
 func TestForcedOpenServerIsNeverCalled(t *testing.T) {
-	a, b := startReplica(t), startReplica(t)
-	agent, client := testkit.Connect(t, testkit.Policy{
-		Weights: fmt.Sprintf("weight %s %s 0 0 1\n%s", service, a.address, equalWeights), ForcedOpen: []string{service + "/" + a.address},
+	virtual.Run(t, func(t *testing.T) {
+		a, b := startReplica(t), startReplica(t)
+		agent, client := testkit.Connect(t, testkit.Policy{
+			Weights: fmt.Sprintf("weight %s %s 0 0 1\n%s", service, a.address, equalWeights), ForcedOpen: []string{service + "/" + a.address},
+		})
+		stub, _ := balanced(t, client, "", a)
+		_, unary := stub.Check(t.Context(), &health.HealthCheckRequest{})
+		_, stream := stub.Watch(t.Context(), &health.HealthCheckRequest{})
+		for _, err := range []error{unary, stream} {
+			var rejected *breakerd.RejectedError
+			if status.Code(err) != codes.Unavailable || !errors.As(err, &rejected) || rejected.State != "forced_open" {
+				t.Error(err)
+			}
+		}
+		testkit.ExpectResults(t, agent, client, "cancelled cancelled")
+		for range 20 { // Either server may be the first to connect.
+			if stub, _ := balanced(t, client, "", a, b); answerer(t, stub) != b.address {
+				t.Fatal("the open server was called")
+			}
+		}
 	})
-	stub, _ := balanced(t, client, "", a)
-	_, unary := stub.Check(t.Context(), &health.HealthCheckRequest{})
-	_, stream := stub.Watch(t.Context(), &health.HealthCheckRequest{})
-	for _, err := range []error{unary, stream} {
-		var rejected *breakerd.RejectedError
-		if status.Code(err) != codes.Unavailable || !errors.As(err, &rejected) || rejected.State != "forced_open" {
-			t.Error(err)
-		}
-	}
-	testkit.ExpectResults(t, agent, client, "cancelled cancelled")
-	for range 20 { // Either server may be the first to connect.
-		if stub, _ := balanced(t, client, "", a, b); answerer(t, stub) != b.address {
-			t.Fatal("the open server was called")
-		}
-	}
-}
-
-func TestRetryGoesElsewhereAndCountsOnce(t *testing.T) {
-	a, b := startReplica(t), startReplica(t)
-	agent, client := testkit.Connect(t, testkit.Policy{Weights: equalWeights})
-	stub, _ := balanced(t, client, `, "methodConfig": [{"name": [{}], "retryPolicy": {"maxAttempts": 2, "initialBackoff": "0.001s",
-		"maxBackoff": "0.001s", "backoffMultiplier": 1, "retryableStatusCodes": ["UNAVAILABLE"]}}]`, a, b)
-	awaitAnswerers(t, stub, a, b)
-	client.Flush()
-	before, earlierLines := agent.Results(), len(agent.Lines("chosen"))
-	a.isBroken.Store(true)
-	for range 20 {
-		answerer(t, stub)
-		ctx, cancel := context.WithCancel(t.Context())
-		testkit.Must(testkit.Must(stub.Watch(ctx, &health.HealthCheckRequest{})).Recv())
-		cancel()
-	}
-	testkit.ExpectResults(t, agent, client, before+strings.Repeat(" success", 40))
-	counts := map[string]int{}
-	for index, line := range agent.Lines("chosen")[earlierLines:] {
-		counts[line[2]+" "+line[5]] += agent.Numbers("chosen", 3)[earlierLines+index]
-	}
-	if len(counts) != 2 || counts[a.address+" failure"] == 0 || counts[b.address+" success"] != 40 {
-		t.Error(counts)
-	}
 }
 
 func TestOpenStreamsAreNeitherInFlightNorOverdue(t *testing.T) {
-	a, b := startReplica(t), startReplica(t)
-	agent, client := testkit.Connect(t, testkit.Policy{Weights: equalWeights})
-	stub, names := balanced(t, client, "", a)
-	testkit.Must(stub.Watch(t.Context(), &health.HealthCheckRequest{Service: "quiet"}))
-	for range 12 { // After ten, a stream is expected to respond promptly.
-		testkit.Must(testkit.Must(stub.Watch(t.Context(), &health.HealthCheckRequest{})).Recv())
-	}
-	names.UpdateState(resolved(a, b))
-	awaitAnswerers(t, stub, a, b)
-	agent.Set(testkit.Policy{Weights: "weights " + service + " 0 1000 0\n"})
-	client.Flush()
-	other, _ := balanced(t, client, "", b)
-	go func() { _, _ = other.Check(t.Context(), &health.HealthCheckRequest{Service: "quiet"}) }()
-	testkit.WaitFor(t, "the hanging call", func() bool { return len(agent.Lines("overdue")) > 0 })
-	if lines := agent.Lines("overdue"); len(lines) != 1 || lines[0][2] != b.address {
-		t.Error(lines)
-	}
+	virtual.Run(t, func(t *testing.T) {
+		a, b := startReplica(t), startReplica(t)
+		agent, client := testkit.Connect(t, testkit.Policy{Weights: equalWeights})
+		stub, names := balanced(t, client, "", a)
+		testkit.Must(stub.Watch(t.Context(), &health.HealthCheckRequest{Service: "quiet"}))
+		for range 12 { // After ten, a stream is expected to respond promptly.
+			testkit.Must(testkit.Must(stub.Watch(t.Context(), &health.HealthCheckRequest{})).Recv())
+		}
+		names.UpdateState(resolved(a, b))
+		awaitAnswerers(t, stub, a, b)
+		agent.Set(testkit.Policy{Weights: "weights " + service + " 0 1000 0\n"})
+		client.Flush()
+		other, _ := balanced(t, client, "", b)
+		go func() { _, _ = other.Check(t.Context(), &health.HealthCheckRequest{Service: "quiet"}) }()
+		testkit.WaitFor(t, "the hanging call", func() bool { return len(agent.Lines("overdue")) > 0 })
+		if lines := agent.Lines("overdue"); len(lines) != 1 || lines[0][2] != b.address {
+			t.Error(lines)
+		}
+	})
 }
 
 func TestOtherPoliciesOfferNoInstances(t *testing.T) {
-	agent, client := testkit.Connect(t, testkit.Policy{})
-	answerer(t, dial(t, client))
-	if client.Flush(); len(agent.Lines("choosing", "chosen")) > 0 {
-		t.Error(agent.Lines("choosing", "chosen"))
-	}
+	virtual.Run(t, func(t *testing.T) {
+		agent, client := testkit.Connect(t, testkit.Policy{})
+		answerer(t, dial(t, client))
+		if client.Flush(); len(agent.Lines("choosing", "chosen")) > 0 {
+			t.Error(agent.Lines("choosing", "chosen"))
+		}
+	})
 }

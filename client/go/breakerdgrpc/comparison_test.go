@@ -4,17 +4,15 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"net"
 	"strings"
 	"testing"
 	"time"
 
 	"example.com/breakerd"
-	"example.com/breakerd/breakerdgrpc"
 	"example.com/breakerd/internal/testkit"
+	"example.com/breakerd/internal/testkit/virtual"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/credentials/insecure"
 	health "google.golang.org/grpc/health/grpc_health_v1"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
@@ -54,16 +52,11 @@ type caller struct {
 }
 
 func newCaller(t *testing.T, client *breakerd.Client) *caller {
-	listener, server := testkit.Must(net.Listen("tcp", "127.0.0.1:0")), grpc.NewServer(grpc.UnknownServiceHandler(mirror))
-	go func() { _ = server.Serve(listener) }()
-	options := []grpc.DialOption{grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithAuthority("shop")}
-	if client != nil {
-		options = append(options, breakerdgrpc.Interceptors{Client: client}.DialOptions()...)
-	}
-	c := &caller{ClientConn: testkit.Must(grpc.NewClient(listener.Addr().String(), options...))}
+	address := serve(t, grpc.NewServer(grpc.UnknownServiceHandler(mirror)))
+	c := &caller{ClientConn: connect(t, client, address, grpc.WithAuthority("shop"))}
 	c.ctx, c.expire = testkit.Deadline(context.Background())
 	c.ctx, c.cancel = context.WithCancel(metadata.AppendToOutgoingContext(c.ctx, "user", "ann"))
-	t.Cleanup(func() { c.cancel(); _ = c.Close(); server.Stop() })
+	t.Cleanup(c.cancel)
 	c.invoke("Join", "connect")
 	return c
 }
@@ -139,13 +132,15 @@ func TestInterceptorsChangeNothing(t *testing.T) {
 }
 
 func TestIgnoredStatusHasItsKind(t *testing.T) {
-	agent, client := testkit.Connect(t, testkit.Policy{})
-	c := newCaller(t, client)
-	c.invoke("Missing", "")
-	c.finish(c.open("Missing", &grpc.StreamDesc{ServerStreams: true}, "a"))
-	c.invoke("Silent", "\xff")
-	testkit.ExpectResults(t, agent, client, "success ignored ignored ignored")
-	if got := agent.Reports(); got[1].Kind != "grpc_5" || got[2].Kind != "grpc_5" || got[3].Kind != "" {
-		t.Error(got)
-	}
+	virtual.Run(t, func(t *testing.T) {
+		agent, client := testkit.Connect(t, testkit.Policy{})
+		c := newCaller(t, client)
+		c.invoke("Missing", "")
+		c.finish(c.open("Missing", &grpc.StreamDesc{ServerStreams: true}, "a"))
+		c.invoke("Silent", "\xff")
+		testkit.ExpectResults(t, agent, client, "success ignored ignored ignored")
+		if got := agent.Reports(); got[1].Kind != "grpc_5" || got[2].Kind != "grpc_5" || got[3].Kind != "" {
+			t.Error(got)
+		}
+	})
 }

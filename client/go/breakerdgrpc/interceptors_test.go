@@ -4,18 +4,15 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
-	"net"
 	"os"
-	"runtime"
 	"strconv"
 	"testing"
-	"time"
 
 	"example.com/breakerd"
-	"example.com/breakerd/breakerdgrpc"
+	"example.com/breakerd/internal/testkit"
+	"example.com/breakerd/internal/testkit/virtual"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/credentials/insecure"
 	health "google.golang.org/grpc/health/grpc_health_v1"
 	"google.golang.org/grpc/status"
 )
@@ -50,74 +47,66 @@ func start(t *testing.T) (*breakerd.Fake, health.HealthClient) {
 }
 
 func dial(t *testing.T, client *breakerd.Client) health.HealthClient {
-	listener, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
 	grpcServer := grpc.NewServer()
 	health.RegisterHealthServer(grpcServer, server{})
-	go func() { _ = grpcServer.Serve(listener) }()
-	t.Cleanup(grpcServer.Stop)
-	options := append(breakerdgrpc.Interceptors{Client: client}.DialOptions(), grpc.WithTransportCredentials(insecure.NewCredentials()))
-	connection, err := grpc.NewClient(listener.Addr().String(), options...)
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = connection.Close() })
-	return health.NewHealthClient(connection)
+	return health.NewHealthClient(connect(t, client, serve(t, grpcServer)))
 }
 
 func TestStatusesCountAsTheTableSays(t *testing.T) {
-	var table struct {
-		GRPC []struct {
-			Code          int
-			Outcome, Kind string
+	virtual.Run(t, func(t *testing.T) {
+		var table struct {
+			GRPC []struct {
+				Code          int
+				Outcome, Kind string
+			}
 		}
-	}
-	text, err := os.ReadFile("../../../tests/data/outcomes.json")
-	if err = errors.Join(err, json.Unmarshal(text, &table)); err != nil || len(table.GRPC) == 0 {
-		t.Fatal(err)
-	}
-	fake, client := start(t)
-	for index, row := range table.GRPC {
-		_, err := client.Check(context.Background(), &health.HealthCheckRequest{Service: strconv.Itoa(row.Code)})
-		got := fake.Outcomes(service)[index]
-		if int(status.Code(err)) != row.Code || string(got.Result) != row.Outcome || got.Kind != row.Kind {
-			t.Errorf("%v: %v, %v", row, got, err)
+		text, err := os.ReadFile("../../../tests/data/outcomes.json")
+		if err = errors.Join(err, json.Unmarshal(text, &table)); err != nil || len(table.GRPC) == 0 {
+			t.Fatal(err)
 		}
-	}
+		fake, client := start(t)
+		for index, row := range table.GRPC {
+			_, err := client.Check(context.Background(), &health.HealthCheckRequest{Service: strconv.Itoa(row.Code)})
+			got := fake.Outcomes(service)[index]
+			if int(status.Code(err)) != row.Code || string(got.Result) != row.Outcome || got.Kind != row.Kind {
+				t.Errorf("%v: %v, %v", row, got, err)
+			}
+		}
+	})
 }
 
 func TestRejectionHasStatusAndReason(t *testing.T) {
-	fake, client := start(t)
-	fake.OpenBreaker(service)
-	_, unary := client.Check(context.Background(), &health.HealthCheckRequest{})
-	_, stream := client.Watch(context.Background(), &health.HealthCheckRequest{})
-	for _, err := range []error{unary, stream} {
-		var rejected *breakerd.RejectedError
-		if status.Code(err) != codes.Unavailable || !errors.As(err, &rejected) || breakerd.OutcomeOfError(err).Result != breakerd.Cancelled {
-			t.Error(err)
+	virtual.Run(t, func(t *testing.T) {
+		fake, client := start(t)
+		fake.OpenBreaker(service)
+		_, unary := client.Check(context.Background(), &health.HealthCheckRequest{})
+		_, stream := client.Watch(context.Background(), &health.HealthCheckRequest{})
+		for _, err := range []error{unary, stream} {
+			var rejected *breakerd.RejectedError
+			if status.Code(err) != codes.Unavailable || !errors.As(err, &rejected) || breakerd.OutcomeOfError(err).Result != breakerd.Cancelled {
+				t.Error(err)
+			}
 		}
-	}
+	})
 }
 
 func TestStreamCountsWhenItFailsOrIsEstablished(t *testing.T) {
-	for code, want := range map[string]breakerd.Result{"14": breakerd.Failure, "0": breakerd.Success} {
-		fake, client := start(t)
-		stream, err := client.Watch(context.Background(), &health.HealthCheckRequest{Service: code})
-		if err != nil {
-			t.Fatal(err)
-		}
-		go func() {
-			for err := error(nil); err == nil; {
-				_, err = stream.Recv()
+	virtual.Run(t, func(t *testing.T) {
+		for code, want := range map[string]breakerd.Result{"14": breakerd.Failure, "0": breakerd.Success} {
+			fake, client := start(t)
+			stream, err := client.Watch(context.Background(), &health.HealthCheckRequest{Service: code})
+			if err != nil {
+				t.Fatal(err)
 			}
-		}()
-		for deadline := time.Now().Add(20 * time.Second); len(fake.Outcomes(service)) == 0 && time.Now().Before(deadline); {
-			runtime.Gosched()
+			go func() {
+				for err := error(nil); err == nil; {
+					_, err = stream.Recv()
+				}
+			}()
+			testkit.WaitFor(t, "the outcome", func() bool { return len(fake.Outcomes(service)) > 0 })
+			if got := fake.Outcomes(service); len(got) != 1 || got[0].Result != want {
+				t.Errorf("status %s: %v", code, got)
+			}
 		}
-		if got := fake.Outcomes(service); len(got) != 1 || got[0].Result != want {
-			t.Errorf("status %s: %v", code, got)
-		}
-	}
+	})
 }

@@ -4,14 +4,13 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"net"
 	"testing"
 
 	"example.com/breakerd"
 	"example.com/breakerd/breakerdgrpc"
 	"example.com/breakerd/internal/testkit"
+	"example.com/breakerd/internal/testkit/virtual"
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/credentials/insecure"
 	health "google.golang.org/grpc/health/grpc_health_v1"
 )
 
@@ -34,24 +33,21 @@ func (s callingServer) Watch(request *health.HealthCheckRequest, stream health.H
 }
 
 func TestEachServedCallIsOneRequest(t *testing.T) {
-	agent, client := testkit.Connect(t, testkit.Policy{Permits: true})
-	listener := testkit.Must(net.Listen("tcp", "127.0.0.1:0"))
-	grpcServer := grpc.NewServer(breakerdgrpc.Interceptors{Client: client}.ServerOptions()...)
-	health.RegisterHealthServer(grpcServer, callingServer{service: client.Service("pay")})
-	go func() { _ = grpcServer.Serve(listener) }()
-	t.Cleanup(grpcServer.Stop)
-	connection := testkit.Must(grpc.NewClient(listener.Addr().String(), grpc.WithTransportCredentials(insecure.NewCredentials())))
-	t.Cleanup(func() { _ = connection.Close() })
-	caller := health.NewHealthClient(connection)
-	for range 2 {
-		testkit.Must(caller.Check(t.Context(), &health.HealthCheckRequest{}))
-		if _, err := testkit.Must(caller.Watch(t.Context(), &health.HealthCheckRequest{})).Recv(); err != io.EOF {
-			t.Fatal(err)
+	virtual.Run(t, func(t *testing.T) {
+		agent, client := testkit.Connect(t, testkit.Policy{Permits: true})
+		grpcServer := grpc.NewServer(breakerdgrpc.Interceptors{Client: client}.ServerOptions()...)
+		health.RegisterHealthServer(grpcServer, callingServer{service: client.Service("pay")})
+		caller := health.NewHealthClient(connect(t, nil, serve(t, grpcServer)))
+		for range 2 {
+			testkit.Must(caller.Check(t.Context(), &health.HealthCheckRequest{}))
+			if _, err := testkit.Must(caller.Watch(t.Context(), &health.HealthCheckRequest{})).Recv(); err != io.EOF {
+				t.Fatal(err)
+			}
 		}
-	}
-	if len(agent.Lines("acquire")) != 8 || len(agent.Numbers("acquire", 6)) != 4 {
-		t.Error("only the second call of each request should have progress:", agent.Lines("acquire"))
-	}
+		if len(agent.Lines("acquire")) != 8 || len(agent.Numbers("acquire", 6)) != 4 {
+			t.Error("only the second call of each request should have progress:", agent.Lines("acquire"))
+		}
+	})
 }
 
 type idleStream struct{ grpc.ServerStream }
@@ -59,24 +55,26 @@ type idleStream struct{ grpc.ServerStream }
 func (idleStream) Context() context.Context { return context.Background() }
 
 func TestAServerNamesTheServicesThatItHandles(t *testing.T) {
-	agent, client := testkit.Connect(t, testkit.Policy{})
-	for _, call := range []struct {
-		method string
-		server any // Nil in a handler of unknown services.
-		err    error
-	}{
-		{"/grpc.health.v1.Health/Watch", t, nil},
-		{"/grpc.reflection.v1.ServerReflection/ServerReflectionInfo", t, nil},
-		{"/shop.Unknown/Get", nil, io.EOF},
-		{"/shop.Generic/Get", nil, nil},
-		{"/shop.Orders/List", t, io.EOF},
-	} {
-		info, handle := &grpc.StreamServerInfo{FullMethod: call.method}, func(any, grpc.ServerStream) error { return call.err }
-		if err := (breakerdgrpc.Interceptors{Client: client}).StreamServer(call.server, idleStream{}, info, handle); err != call.err {
-			t.Error(call.method, err)
+	virtual.Run(t, func(t *testing.T) {
+		agent, client := testkit.Connect(t, testkit.Policy{})
+		for _, call := range []struct {
+			method string
+			server any // Nil in a handler of unknown services.
+			err    error
+		}{
+			{"/grpc.health.v1.Health/Watch", t, nil},
+			{"/grpc.reflection.v1.ServerReflection/ServerReflectionInfo", t, nil},
+			{"/shop.Unknown/Get", nil, io.EOF},
+			{"/shop.Generic/Get", nil, nil},
+			{"/shop.Orders/List", t, io.EOF},
+		} {
+			info, handle := &grpc.StreamServerInfo{FullMethod: call.method}, func(any, grpc.ServerStream) error { return call.err }
+			if err := (breakerdgrpc.Interceptors{Client: client}).StreamServer(call.server, idleStream{}, info, handle); err != call.err {
+				t.Error(call.method, err)
+			}
 		}
-	}
-	testkit.WaitFor(t, "two names", func() bool {
-		return fmt.Sprint(agent.Lines("serves")) == "[[serves shop.Generic] [serves shop.Orders]]"
+		testkit.WaitFor(t, "two names", func() bool {
+			return fmt.Sprint(agent.Lines("serves")) == "[[serves shop.Generic] [serves shop.Orders]]"
+		})
 	})
 }

@@ -1,3 +1,5 @@
+//go:build system
+
 // Package drivers tests real database drivers, a retry library and OpenTelemetry. Run it with tests/with-databases.
 package drivers
 

@@ -14,6 +14,9 @@ import (
 
 type DialFunc = func(ctx context.Context, network, address string) (net.Conn, error)
 
+// StandIn is a further dialer that counts as the standard one. It is nil, except in tests with a network in memory.
+var StandIn DialFunc
+
 // StandardDialer returns nil if the transport has a dialer that differs from that of [http.DefaultTransport].
 func StandardDialer(t *http.Transport) DialFunc {
 	standard := &net.Dialer{Timeout: 30 * time.Second, KeepAlive: 30 * time.Second}
@@ -21,6 +24,8 @@ func StandardDialer(t *http.Transport) DialFunc {
 	case DialersOf(t) == [4]unsafe.Pointer{}:
 		return new(net.Dialer).DialContext
 	case DialersOf(t) != [4]unsafe.Pointer{closureOf(t.DialContext)}:
+	case closureOf(t.DialContext) == closureOf(StandIn):
+		return StandIn
 	case reflect.ValueOf(t.DialContext).Pointer() != reflect.ValueOf(standard.DialContext).Pointer():
 	case receiverOf(standard.DialContext) != standard: // The compiler has another layout.
 	case reflect.DeepEqual(receiverOf(t.DialContext), standard):

@@ -1,6 +1,8 @@
 //go:build !linux
 
-package breakerd_test
+// Package othersystems tests the library without Linux. The tests run as WebAssembly, which gets the same files as
+// Windows and macOS.
+package othersystems
 
 import (
 	"context"
@@ -13,21 +15,19 @@ import (
 	"example.com/breakerd"
 )
 
-// On Linux, tests/other-systems runs these as WebAssembly, which gets the same files as Windows and macOS.
+var errDown = errors.New("down")
 
-var errDownElsewhere = errors.New("down")
-
-func failElsewhere(service *breakerd.Service) error {
-	_, err := breakerd.Do(context.Background(), service, func(context.Context) (int, error) { return 0, errDownElsewhere })
+func fail(service *breakerd.Service) error {
+	_, err := breakerd.Do(context.Background(), service, func(context.Context) (int, error) { return 0, errDown })
 	return err
 }
 
-func TestOtherSystemAllowsCallsWithOneWarning(t *testing.T) {
+func TestCallsAreAllowedWithOneWarning(t *testing.T) {
 	t.Setenv("BREAKERD_SOCKET", "")
 	var log strings.Builder
 	client := breakerd.New(breakerd.Options{Logger: slog.New(slog.NewTextHandler(&log, nil)), Deadline: time.Minute})
 	for range 20 {
-		if err := failElsewhere(client.Service("pay")); !errors.Is(err, errDownElsewhere) {
+		if err := fail(client.Service("pay")); !errors.Is(err, errDown) {
 			t.Fatal(err)
 		}
 	}
@@ -37,7 +37,7 @@ func TestOtherSystemAllowsCallsWithOneWarning(t *testing.T) {
 	}
 }
 
-func TestOtherSystemHasTheLocalBreakerAndTheFake(t *testing.T) {
+func TestLocalBreakerAndFakeWork(t *testing.T) {
 	t.Setenv("BREAKERD_SOCKET", "")
 	local := breakerd.New(breakerd.Options{LocalBreaker: &breakerd.LocalBreaker{Failures: 1, Wait: time.Hour}, Deadline: time.Minute})
 	defer local.Close()
@@ -45,7 +45,7 @@ func TestOtherSystemHasTheLocalBreakerAndTheFake(t *testing.T) {
 	fake.OpenAfter("pay", 1)
 	for _, service := range []*breakerd.Service{local.Service("pay"), fake.Service("pay")} {
 		var rejected *breakerd.RejectedError
-		if first, second := failElsewhere(service), failElsewhere(service); !errors.Is(first, errDownElsewhere) || !errors.As(second, &rejected) {
+		if first, second := fail(service), fail(service); !errors.Is(first, errDown) || !errors.As(second, &rejected) {
 			t.Errorf("got %v, and then %v", first, second)
 		}
 	}

@@ -11,8 +11,11 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
+
+	"example.com/breakerd/internal/testkit/virtual"
 )
 
 // Policy is what an [Agent] answers.
@@ -58,8 +61,13 @@ type Agent struct {
 	connection        net.Conn
 }
 
-// NewAgent returns an agent that does not listen yet.
+var agents atomic.Int64
+
+// NewAgent returns an agent that does not listen yet. In virtual time, its socket is in memory.
 func NewAgent(t *testing.T, policy Policy) *Agent {
+	if virtual.IsRunning() {
+		return &Agent{Socket: fmt.Sprint(virtual.SocketPrefix, agents.Add(1)), policy: policy}
+	}
 	// The path of t.TempDir can be too long for a socket.
 	directory := Must(os.MkdirTemp("", "breakerd"))
 	t.Cleanup(func() { _ = os.RemoveAll(directory) })
@@ -68,7 +76,7 @@ func NewAgent(t *testing.T, policy Policy) *Agent {
 
 // Start serves a client until it disconnects.
 func (a *Agent) Start(t *testing.T) {
-	listener := Must(net.Listen("unix", a.Socket))
+	listener := Must(Listen("unix", a.Socket))
 	t.Cleanup(func() { _ = listener.Close() })
 	go func() {
 		if connection, err := listener.Accept(); err == nil {
@@ -155,7 +163,7 @@ func (a *Agent) serve(connection net.Conn) {
 	send("BRKD\x02\x80\x00\x00" + heartbeat)
 	go func() {
 		for send(heartbeat) {
-			time.Sleep(10 * time.Millisecond)
+			time.Sleep(100 * time.Millisecond)
 		}
 	}()
 	for lines := bufio.NewScanner(connection); lines.Scan(); {

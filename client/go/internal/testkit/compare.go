@@ -6,26 +6,28 @@ import (
 	"time"
 
 	"example.com/breakerd"
+	"example.com/breakerd/internal/testkit/virtual"
 )
 
-// Compare runs a program without a client, and then with one under each kind of policy of a closed breaker. The program
-// returns what it and its server saw, which must not differ. Its calls must count as results, and leave nothing behind.
+// Compare runs a program in virtual time without a client, and then with one under each kind of policy of a closed
+// breaker. The program returns what it and its server saw, which must not differ. Its calls must count as results, and
+// leave nothing behind.
 func Compare(t *testing.T, name, results string, program func(*testing.T, *breakerd.Client) string) {
 	var unguarded string
 	t.Run(name+"/unguarded", func(t *testing.T) {
-		ExpectNoGoroutines(t)
-		unguarded = program(t, nil)
+		virtual.Run(t, func(t *testing.T) { unguarded = program(t, nil) })
 	})
 	for variant, policy := range map[string]Policy{"default": {}, "limits": {Timeout: time.Hour, Permits: true}} {
 		t.Run(name+"/"+variant, func(t *testing.T) {
-			ExpectNoGoroutines(t)
-			agent, client := Connect(t, policy)
-			// Only the first call to a service asks the agent.
-			Must(client.Service(Service).Acquire(context.Background())).Report(breakerd.Outcome{Result: breakerd.Success})
-			if guarded := program(t, client); guarded != unguarded {
-				t.Errorf("\nunguarded: %s\n  guarded: %s", unguarded, guarded)
-			}
-			ExpectResults(t, agent, client, "success "+results)
+			virtual.Run(t, func(t *testing.T) {
+				agent, client := Connect(t, policy)
+				// Only the first call to a service asks the agent.
+				Must(client.Service(Service).Acquire(context.Background())).Report(breakerd.Outcome{Result: breakerd.Success})
+				if guarded := program(t, client); guarded != unguarded {
+					t.Errorf("\nunguarded: %s\n  guarded: %s", unguarded, guarded)
+				}
+				ExpectResults(t, agent, client, "success "+results)
+			})
 		})
 	}
 }

@@ -2,25 +2,34 @@
 package testkit
 
 import (
-	"runtime"
-	"slices"
+	"net"
 	"strings"
 	"testing"
 	"time"
 
 	"example.com/breakerd"
+	"example.com/breakerd/internal/testkit/virtual"
 )
 
-const patience = 20 * time.Second
+// Patience limits each wait. It only reports a failure, so it is far longer than any pause of a busy machine.
+const Patience = time.Minute
 
 // Connect starts an agent, and returns it with its client.
 func Connect(t *testing.T, policy Policy) (*Agent, *breakerd.Client) {
 	agent := NewAgent(t, policy)
 	agent.Start(t)
-	client := breakerd.New(breakerd.Options{Socket: agent.Socket, Deadline: patience})
+	client := breakerd.New(breakerd.Options{Socket: agent.Socket, Deadline: Patience})
 	t.Cleanup(client.Close)
 	client.Flush()
 	return agent, client
+}
+
+// Listen is like [net.Listen]. In virtual time, it listens in memory.
+func Listen(network, address string) (net.Listener, error) {
+	if virtual.IsRunning() {
+		return virtual.Listen(network, address)
+	}
+	return net.Listen(network, address)
 }
 
 // Must panics on an error.
@@ -35,7 +44,7 @@ func Must[T any](value T, err error) T {
 func WaitFor(t *testing.T, what string, condition func() bool) {
 	t.Helper()
 	for began := time.Now(); !condition(); time.Sleep(2 * time.Millisecond) {
-		if time.Since(began) > patience {
+		if time.Since(began) > Patience {
 			t.Fatal("timed out waiting for", what)
 		}
 	}
@@ -50,25 +59,4 @@ func ExpectResults(t *testing.T, agent *Agent, client *breakerd.Client, want str
 	if got := agent.Results(); got != want {
 		t.Errorf("counted %q, want %q", got, want)
 	}
-}
-
-// ExpectNoGoroutines checks at the end of a test that none of its goroutines is left.
-func ExpectNoGoroutines(t *testing.T) {
-	before := goroutines()
-	t.Cleanup(func() {
-		WaitFor(t, "the goroutines to end", func() bool {
-			return !slices.ContainsFunc(goroutines(), func(id string) bool { return !slices.Contains(before, id) })
-		})
-	})
-}
-
-// goroutines leaves out the one that times a client's questions, which lingers for a tenth of the deadline.
-func goroutines() (ids []string) {
-	buffer := make([]byte, 1<<20)
-	for stack := range strings.SplitSeq(string(buffer[:runtime.Stack(buffer, true)]), "\n\n") {
-		if id, _, _ := strings.Cut(stack, " ["); !strings.Contains(stack, "(*link).watch(") {
-			ids = append(ids, id)
-		}
-	}
-	return ids
 }
