@@ -146,6 +146,5 @@ func TestFailingServiceGetsFewHandshakes(t *testing.T) {
 		if got := p.opened.Load(); float64(got) > 4*(10+3*time.Since(began).Seconds()) {
 			t.Errorf("opened %d connections", got)
 		}
-		t.Log(p.opened.Load(), "connections in", time.Since(began))
 	})
 }

@@ -94,6 +94,20 @@ func TestOverdueLocalProbeStillCounts(t *testing.T) {
 	}
 }
 
+func TestOneFailedLocalProbeReopensForAFullWait(t *testing.T) {
+	c := newCircuit(LocalBreaker{Failures: 2, Wait: time.Minute})
+	var call terms
+	for _, at := range []time.Duration{0, 0, time.Minute} {
+		if err := c.admit(at, "pay", &call); err != nil {
+			t.Fatal(err)
+		}
+		c.record(at*3/2, &call, ended{Result: Failure})
+	}
+	if before, after := c.stateAt(150*time.Second-1), c.stateAt(150*time.Second); before != StateOpen || after != StateHalfOpen {
+		t.Error(before, after)
+	}
+}
+
 func TestLocalBreakerExcusesFullPoolWhileServiceAnswers(t *testing.T) {
 	c := newCircuit(LocalBreaker{Failures: 1, Wait: time.Second})
 	var call terms

@@ -214,7 +214,7 @@ var httpCases = []struct {
 	{"failed source", "cancelled", func(s *site) { s.read(s.send("/silent", iotest.ErrReader(io.ErrUnexpectedEOF))) }},
 	{"cancelled upload", "cancelled", func(s *site) {
 		s.later(s.cancel)
-		_, err := s.send("/silent", readerFunc(func([]byte) (int, error) { time.Sleep(20 * time.Millisecond); return 1, nil }))
+		_, err := s.send("/silent", readerFunc(func([]byte) (int, error) { time.Sleep(30 * time.Millisecond); return 1, nil }))
 		s.note(err != nil)
 	}},
 	{"wrong length", "cancelled", func(s *site) {

@@ -1,6 +1,6 @@
 //go:build system
 
-// Package drivers tests real database drivers, a retry library and OpenTelemetry. Run it with tests/with-databases.
+// Package drivers tests real database drivers, a retry library and OpenTelemetry. Its system tests need tests/with-databases.
 package drivers
 
 import (
