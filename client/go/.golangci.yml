@@ -1,4 +1,4 @@
 version: "2"
 run:
-  # The files of these kinds of tests would not be checked otherwise.
-  build-tags: [system, measurement]
+  # The files of the system tests would not be checked otherwise.
+  build-tags: [system]

@@ -27,19 +27,23 @@ check_node() {
   use_node_library
   install_packages openssl:openssl
   for kind in "${kinds[@]}"; do
-    step env -C client/node npm run --silent "test:$kind" -- "${arguments[@]}"
+    step env -C client/node npm run --silent test:files -- "${arguments[@]}" "test/$kind/*.test.mjs"
   done
 }
 
+# The tag adds the system tests to those of logic.
 check_go() {
+  local options=(-count=1 "${arguments[@]}") latest
+  ! has_kind system || options+=(-tags system)
   use_go
   use_scratch
-  step go -C client/go test -count=1 -race ./...
-  step go -C client/go/breakerdgrpc test -count=1 .
+  step go -C client/go test -race "${options[@]}" ./...
+  step go -C client/go/breakerdgrpc test "${options[@]}" .
   # The module requires the oldest gRPC that it supports, so a copy of its go.mod gets the latest.
-  cp -r client/go "$scratch/go"
-  step go -C client/go/breakerdgrpc get -modfile "$scratch/go/breakerdgrpc/go.mod" -t . google.golang.org/grpc@v1.86.0
-  step go -C client/go/breakerdgrpc test -modfile "$scratch/go/breakerdgrpc/go.mod" -count=1 .
+  cp client/go/breakerdgrpc/go.{mod,sum} "$scratch"
+  latest=(-modfile "$scratch/go.mod")
+  step go -C client/go/breakerdgrpc get "${latest[@]}" -t . google.golang.org/grpc@v1.86.0
+  step go -C client/go/breakerdgrpc test "${latest[@]}" "${options[@]}" .
 }
 
 # Replaces our artifacts in Maven's repository, which other clones share, and builds the programs of the common suites.

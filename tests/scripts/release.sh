@@ -49,7 +49,7 @@ test_drivers() {
   step env -C client/node/test/drivers npm ci --ignore-scripts
   step "$databases" npm test --silent --prefix client/node/test/drivers
   use_go
-  step "$databases" go -C client/go/drivers test -count=1 .
+  step "$databases" go -C client/go/drivers test -count=1 -tags system .
   step "$databases" cargo test --quiet --locked --manifest-path tests/rust-drivers/Cargo.toml --target-dir "$target"
 }
 
@@ -95,14 +95,13 @@ build_go_elsewhere() {
     go=(env GOOS="${system%/*}" GOARCH="${system#*/}" go)
     for module in client/go{,/breakerdgrpc,/example}; do
       step "${go[@]}" -C "$module" build -o "$scratch/" ./...
-      step "${go[@]}" -C "$module" vet ./...
+      step "${go[@]}" -C "$module" vet -tags system ./...
     done
   done
 
   # WebAssembly gets the same files as those systems, and runs here. Its loader has little room for the environment.
   use_node
-  step env GOOS=js GOARCH=wasm go -C client/go test -c -o "$scratch/tests.wasm" .
-  step env -i PATH="$PATH" "$(go env GOROOT)/lib/wasm/go_js_wasm_exec" "$scratch/tests.wasm" -test.v -test.run '^TestOtherSystem' |
-    tee "$scratch/output"
+  step env GOOS=js GOARCH=wasm go -C client/go test -c -o "$scratch/tests.wasm" ./internal/othersystems
+  step env -i PATH="$PATH" "$(go env GOROOT)/lib/wasm/go_js_wasm_exec" "$scratch/tests.wasm" -test.v | tee "$scratch/output"
   grep --quiet '^--- PASS' "$scratch/output" || fail "no test has run"
 }
