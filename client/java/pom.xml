@@ -24,6 +24,7 @@
     <module>okhttp</module>
     <module>spring-boot-starter</module>
     <module>spring-bridge</module>
+    <module>test-support</module>
   </modules>
   <properties>
     <!--
@@ -36,6 +37,13 @@
     <released.dependencies/>
     <!-- The version that the last release's instructions name. It changes only after a release. -->
     <released.version>0.2.5</released.version>
+    <!-- The JUnit tags that select the kinds of tests. The profiles logic, system and measurement each select one kind. -->
+    <test.kinds>!measurement</test.kinds>
+    <!-- The tests are too short to repay the optimizing compiler and a concurrent collector. -->
+    <test.jvm>-XX:TieredStopAtLevel=1 -XX:+UseSerialGC -javaagent:../test-support/target/breakerd-test-support.jar</test.jvm>
+    <argLine>${test.jvm}</argLine>
+    <!-- It only ends a test that hangs. A test may contain several waits, or start several applications. -->
+    <test.timeout>5m</test.timeout>
   </properties>
   <build>
     <plugins>
@@ -106,6 +114,12 @@
       <plugin>
         <artifactId>maven-surefire-plugin</artifactId>
         <version>3.6.1</version>
+        <configuration>
+          <groups>${test.kinds}</groups>
+          <properties>
+            <configurationParameters>junit.jupiter.execution.timeout.default = ${test.timeout}</configurationParameters>
+          </properties>
+        </configuration>
       </plugin>
     </plugins>
   </build>
@@ -199,6 +213,24 @@
       <id>strict</id>
       <properties>
         <maven.compiler.failOnWarning>true</maven.compiler.failOnWarning>
+      </properties>
+    </profile>
+    <profile>
+      <id>logic</id>
+      <properties>
+        <test.kinds>none()</test.kinds>
+      </properties>
+    </profile>
+    <profile>
+      <id>system</id>
+      <properties>
+        <test.kinds>system</test.kinds>
+      </properties>
+    </profile>
+    <profile>
+      <id>measurement</id>
+      <properties>
+        <test.kinds>measurement</test.kinds>
       </properties>
     </profile>
     <profile>

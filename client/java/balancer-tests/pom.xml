@@ -13,7 +13,6 @@
     <cloud.version>2025.0.0</cloud.version>
     <grpc.version>1.60.0</grpc.version>
     <recipe.phase>test</recipe.phase>
-    <argLine>-XX:TieredStopAtLevel=1</argLine>
   </properties>
   <dependencyManagement>
     <dependencies>
@@ -91,6 +90,12 @@
     <dependency>
       <groupId>org.awaitility</groupId>
       <artifactId>awaitility</artifactId>
+    </dependency>
+    <dependency>
+      <groupId>breakerd</groupId>
+      <artifactId>breakerd-test-support</artifactId>
+      <version>${project.version}</version>
+      <scope>test</scope>
     </dependency>
     <dependency>
       <groupId>org.junit.jupiter</groupId>

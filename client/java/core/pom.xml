@@ -13,6 +13,12 @@
   </properties>
   <dependencies>
     <dependency>
+      <groupId>breakerd</groupId>
+      <artifactId>breakerd-test-support</artifactId>
+      <version>${project.version}</version>
+      <scope>test</scope>
+    </dependency>
+    <dependency>
       <groupId>org.junit.jupiter</groupId>
       <artifactId>junit-jupiter</artifactId>
       <version>6.1.3</version>

@@ -9,7 +9,6 @@
   <artifactId>breakerd-grpc</artifactId>
   <properties>
     <grpc.version>1.85.1</grpc.version>
-    <argLine>-XX:TieredStopAtLevel=1</argLine>
   </properties>
   <dependencies>
     <dependency>
@@ -40,6 +39,12 @@
       <groupId>io.grpc</groupId>
       <artifactId>grpc-stub</artifactId>
       <version>${grpc.version}</version>
+      <scope>test</scope>
+    </dependency>
+    <dependency>
+      <groupId>breakerd</groupId>
+      <artifactId>breakerd-test-support</artifactId>
+      <version>${project.version}</version>
       <scope>test</scope>
     </dependency>
     <dependency>

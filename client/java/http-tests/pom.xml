@@ -12,7 +12,7 @@
     <httpclient.version>5.2.3</httpclient.version>
     <okhttp.artifact>okhttp</okhttp.artifact>
     <okhttp.version>4.12.0</okhttp.version>
-    <argLine>-XX:TieredStopAtLevel=1 -XX:+UseSerialGC -Dsun.net.httpserver.nodelay=true</argLine>
+    <argLine>${test.jvm} -Dsun.net.httpserver.nodelay=true</argLine>
   </properties>
   <dependencies>
     <dependency>
@@ -65,6 +65,12 @@
       <groupId>com.squareup.okhttp3</groupId>
       <artifactId>okhttp-tls</artifactId>
       <version>${okhttp.version}</version>
+    </dependency>
+    <dependency>
+      <groupId>breakerd</groupId>
+      <artifactId>breakerd-test-support</artifactId>
+      <version>${project.version}</version>
+      <scope>test</scope>
     </dependency>
     <dependency>
       <groupId>org.junit.jupiter</groupId>

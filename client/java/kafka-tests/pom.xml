@@ -34,6 +34,6 @@
     </dependency>
   </dependencies>
   <properties>
-    <argLine>-XX:TieredStopAtLevel=1 -XX:+UseSerialGC -Dorg.slf4j.simpleLogger.defaultLogLevel=error</argLine>
+    <argLine>${test.jvm} -Dorg.slf4j.simpleLogger.defaultLogLevel=error</argLine>
   </properties>
 </project>

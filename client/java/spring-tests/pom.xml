@@ -11,8 +11,8 @@
   <properties>
     <boot.version>3.5.16</boot.version>
     <cloud.version>2025.0.0</cloud.version>
-    <!-- BlockHound needs the second option. -->
-    <argLine>-XX:TieredStopAtLevel=1 -XX:+AllowRedefinitionToAddDeleteMethods</argLine>
+    <!-- BlockHound needs this option. -->
+    <argLine>${test.jvm} -XX:+AllowRedefinitionToAddDeleteMethods</argLine>
   </properties>
   <dependencyManagement>
     <dependencies>
@@ -78,6 +78,12 @@
     <dependency>
       <groupId>org.awaitility</groupId>
       <artifactId>awaitility</artifactId>
+    </dependency>
+    <dependency>
+      <groupId>breakerd</groupId>
+      <artifactId>breakerd-test-support</artifactId>
+      <version>${project.version}</version>
+      <scope>test</scope>
     </dependency>
     <dependency>
       <groupId>org.junit.jupiter</groupId>

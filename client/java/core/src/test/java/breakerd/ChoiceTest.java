@@ -1,6 +1,7 @@
 package breakerd;
 
-import static breakerd.Conditions.await;
+import static breakerd.testing.Conditions.DEADLINE;
+import static breakerd.testing.Conditions.await;
 import static java.util.concurrent.CompletableFuture.completedFuture;
 import static java.util.stream.Collectors.toSet;
 import static org.junit.jupiter.api.Assertions.assertEquals;
@@ -13,6 +14,8 @@ import static org.junit.jupiter.api.Assertions.assertThrows;
 import breakerd.internal.base.Outbox;
 import breakerd.internal.choose.WeightFeed;
 import breakerd.schedulers.NonBlockingThread;
+import breakerd.testing.StoppedClock;
+import breakerd.testing.VirtualClock;
 import java.io.IOException;
 import java.net.ConnectException;
 import java.nio.file.Path;
@@ -25,12 +28,13 @@ import java.util.concurrent.FutureTask;
 import java.util.concurrent.TimeUnit;
 import java.util.stream.Stream;
 import org.junit.jupiter.api.AfterEach;
+import org.junit.jupiter.api.Tag;
 import org.junit.jupiter.api.Test;
-import org.junit.jupiter.api.Timeout;
 import org.junit.jupiter.api.io.TempDir;
 
 /** Calls that choose their instance. */
-@Timeout(60)
+@Tag("system")
+@StoppedClock
 class ChoiceTest {
   private static final List<String> BOTH = List.of("a", "b");
   private static final Duration LONG = Duration.ofHours(1);
@@ -42,7 +46,7 @@ class ChoiceTest {
   private ScriptedAgent agent;
 
   private Service start(LocalBreaker local) {
-    client = BreakerClient.create(new BreakerClient.Options(directory.resolve("a"), Duration.ofSeconds(30), "", ""), local);
+    client = BreakerClient.create(new BreakerClient.Options(directory.resolve("a"), DEADLINE, "", ""), local);
     return client.service("pay");
   }
 
@@ -117,6 +121,9 @@ class ChoiceTest {
     Service pay = connect("weights pay 0 1000 0");
     CompletableFuture<String> hanging = new CompletableFuture<>();
     pay.chooseAsync(List.of("a"), entry -> hanging);
+    // The call begins once the weights have arrived.
+    await(() -> hanging.getNumberOfDependents() > 0);
+    VirtualClock.advance(Duration.ofMillis(1));
     await(() -> !agent.lines("overdue pay a 1").isEmpty());
     for (int made = 0; made < 8; made++) {
       assertEquals("b", pay.choose(BOTH, entry -> entry));

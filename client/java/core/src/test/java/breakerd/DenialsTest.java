@@ -1,5 +1,6 @@
 package breakerd;
 
+import static breakerd.testing.Conditions.DEADLINE;
 import static java.nio.charset.StandardCharsets.UTF_8;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
@@ -10,6 +11,7 @@ import java.io.IOException;
 import java.io.InputStream;
 import java.net.ConnectException;
 import java.net.InetAddress;
+import java.net.InetSocketAddress;
 import java.net.ServerSocket;
 import java.net.Socket;
 import java.net.SocketTimeoutException;
@@ -27,9 +29,11 @@ import java.util.concurrent.CompletableFuture;
 import java.util.function.BooleanSupplier;
 import javax.net.ssl.SSLHandshakeException;
 import org.junit.jupiter.api.AfterEach;
+import org.junit.jupiter.api.Tag;
 import org.junit.jupiter.api.Test;
 
 /** Which exceptions the cache answers, where that is specific to Java. The conformance suite has the common rules. */
+@Tag("system")
 class DenialsTest {
   private final FakeBreakerClient fake = new FakeBreakerClient();
   private final Service pay = fake.service("pay");
@@ -77,19 +81,22 @@ class DenialsTest {
         "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n9\r\ncut")) {
       try (ServerSocket server = listen()) {
         Thread.startVirtualThread(() -> serve(server, answer));
-        URI uri = uriOf(server);
+        URI uri = uriOf(server.getLocalPort());
         boolean isDenial = answer.startsWith("HTTP/1.1 40");
-        assertEquals(!isDenial, isAnswered(pay, () -> withConnection(uri)), answer);
+        assertEquals(!isDenial, isAnswered(pay, () -> withConnection(uri, DEADLINE)), answer);
         // This client throws nothing for a status, so the function's own exception does not say what happened.
-        assertEquals(!answer.contains("Length: 0"), isAnswered(pay, () -> withClient(uri)), answer);
+        assertEquals(!answer.contains("Length: 0"), isAnswered(pay, () -> withClient(uri, DEADLINE)), answer);
       }
     }
-    URI uri;
-    try (ServerSocket silent = listen()) {
-      uri = uriOf(silent);
-      assertTrue(isAnswered(pay, () -> withConnection(uri)) && isAnswered(pay, () -> withClient(uri)), "a timeout");
+    try (ServerSocket silent = listen(); Socket refusing = new Socket()) {
+      assertTrue(areBothAnswered(uriOf(silent.getLocalPort()), Duration.ofMillis(100)), "a timeout");
+      refusing.bind(new InetSocketAddress("127.0.0.1", 0));
+      assertTrue(areBothAnswered(uriOf(refusing.getLocalPort()), DEADLINE), "a refusal");
     }
-    assertTrue(isAnswered(pay, () -> withConnection(uri)) && isAnswered(pay, () -> withClient(uri)), "a refusal");
+  }
+
+  private boolean areBothAnswered(URI uri, Duration timeout) {
+    return isAnswered(pay, () -> withConnection(uri, timeout)) && isAnswered(pay, () -> withClient(uri, timeout));
   }
 
   private boolean isAnswered(Service service, Action<String, Exception> call) {
@@ -131,17 +138,17 @@ class DenialsTest {
     return error;
   }
 
-  private static String withConnection(URI uri) throws IOException {
+  private static String withConnection(URI uri, Duration timeout) throws IOException {
     URLConnection connection = uri.toURL().openConnection();
-    connection.setReadTimeout(1000);
+    connection.setReadTimeout((int) timeout.toMillis());
     try (InputStream body = connection.getInputStream()) {
       return new String(body.readAllBytes(), UTF_8);
     }
   }
 
-  private static String withClient(URI uri) throws IOException, InterruptedException {
+  private static String withClient(URI uri, Duration timeout) throws IOException, InterruptedException {
     try (HttpClient client = HttpClient.newHttpClient()) {
-      HttpRequest request = HttpRequest.newBuilder(uri).timeout(Duration.ofSeconds(2)).build();
+      HttpRequest request = HttpRequest.newBuilder(uri).timeout(timeout).build();
       throw new IOException("status " + client.send(request, BodyHandlers.ofString()).statusCode());
     }
   }
@@ -154,8 +161,8 @@ class DenialsTest {
     return new ServerSocket(0, 0, InetAddress.getByName("127.0.0.1"));
   }
 
-  private static URI uriOf(ServerSocket server) {
-    return URI.create("http://127.0.0.1:" + server.getLocalPort() + "/");
+  private static URI uriOf(int port) {
+    return URI.create("http://127.0.0.1:" + port + "/");
   }
 
   private static void serve(ServerSocket server, String answer) {

@@ -1,5 +1,6 @@
 package breakerd;
 
+import static breakerd.testing.Conditions.DEADLINE;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertTrue;
@@ -7,6 +8,9 @@ import static org.junit.jupiter.api.Assertions.fail;
 
 import breakerd.internal.repeat.EarnedRetries;
 import breakerd.internal.repeat.RetryWatch;
+import breakerd.testing.Conditions;
+import breakerd.testing.StoppedClock;
+import breakerd.testing.VirtualClock;
 import com.fasterxml.jackson.databind.JsonNode;
 import com.fasterxml.jackson.databind.ObjectMapper;
 import io.github.resilience4j.retry.Retry;
@@ -18,14 +22,15 @@ import java.time.Duration;
 import java.util.List;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.atomic.AtomicInteger;
+import org.junit.jupiter.api.Tag;
 import org.junit.jupiter.api.Test;
-import org.junit.jupiter.api.Timeout;
 import org.junit.jupiter.api.io.TempDir;
 import org.junit.jupiter.params.ParameterizedTest;
 import org.junit.jupiter.params.provider.CsvSource;
 import org.junit.jupiter.params.provider.MethodSource;
 
-@Timeout(60)
+@Tag("system")
+@StoppedClock
 class EarnedRetriesTest {
   private static final long MILLISECOND = 1_000_000;
   private static final Outcome FAILED = status(500);
@@ -140,7 +145,7 @@ class EarnedRetriesTest {
   void resilience4jRetriesWhileThatHelps(String state, int even, int odd, int retried, @TempDir Path directory) throws Exception {
     ScriptedAgent agent = new ScriptedAgent(directory.resolve("a"));
     agent.slots.release();
-    try (var client = BreakerClient.create(new BreakerClient.Options(directory.resolve("a"), Duration.ofSeconds(30), "", ""))) {
+    try (var client = BreakerClient.create(new BreakerClient.Options(directory.resolve("a"), DEADLINE, "", ""))) {
       Service pay = client.service("pay");
       pay.state();
       agent.send("decision pay d1 1000000  0 none 0 pay " + state + "  own");
@@ -154,6 +159,7 @@ class EarnedRetriesTest {
     Retries retries = pay.retries(Duration.ofMillis(1), Duration.ofMillis(1));
     Retry retry = Retry.of("pay", RetryConfig.custom().retryOnException(retries::allows).retryOnResult(retries::allowsResult)
         .intervalBiFunction((n, last) -> retries.waitBefore(n, last.isLeft() ? last.getLeft() : last.get()).toMillis()).build());
+    retry.getEventPublisher().onRetry(event -> VirtualClock.advance(Duration.ofMillis(1)));
     AtomicInteger attempts = new AtomicInteger();
     for (int request = 0; request < 40; request++) {
       int lastFailure = attempts.get() + (request % 2 == 0 ? even : odd);

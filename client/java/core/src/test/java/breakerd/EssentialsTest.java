@@ -8,6 +8,7 @@ import static org.junit.jupiter.api.Assertions.assertTrue;
 import breakerd.Answer.Source;
 import breakerd.Outcome.Result;
 import breakerd.Protocol.Terms;
+import breakerd.testing.StoppedClock;
 import io.github.resilience4j.retry.Retry;
 import io.github.resilience4j.retry.RetryConfig;
 import io.opentelemetry.api.common.AttributeKey;
@@ -30,6 +31,7 @@ import java.util.function.UnaryOperator;
 import org.junit.jupiter.api.Test;
 
 /** What the conformance suite does not see of fallbacks, retries, events and the local breaker. */
+@StoppedClock
 public class EssentialsTest {
   private final FakeBreakerClient client = new FakeBreakerClient();
   private final Service payments = client.service("payments");

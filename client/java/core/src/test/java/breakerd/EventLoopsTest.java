@@ -14,11 +14,11 @@ import java.util.concurrent.Executor;
 import java.util.concurrent.Executors;
 import kotlinx.coroutines.Dispatchers;
 import kotlinx.coroutines.ExecutorsKt;
+import org.junit.jupiter.api.Tag;
 import org.junit.jupiter.api.Test;
-import org.junit.jupiter.api.Timeout;
 
 /** Libraries that use one class of thread for event loops and for blocking work. */
-@Timeout(60)
+@Tag("system")
 class EventLoopsTest {
   private static boolean isLoop(Executor executor) throws Exception {
     return CompletableFuture.supplyAsync(EventLoops::isCurrentThread, executor).get();

@@ -1,20 +1,23 @@
 package breakerd;
 
+import static breakerd.testing.Conditions.DEADLINE;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 
+import breakerd.testing.StoppedClock;
 import java.io.IOException;
 import java.nio.file.Path;
 import java.time.Duration;
 import java.util.List;
 import org.junit.jupiter.api.AfterEach;
+import org.junit.jupiter.api.Tag;
 import org.junit.jupiter.api.Test;
-import org.junit.jupiter.api.Timeout;
 import org.junit.jupiter.api.io.TempDir;
 
 /** Which calls pass a trip, and what the agent learns of them. */
-@Timeout(60)
+@Tag("system")
+@StoppedClock
 class GateTest {
   @TempDir Path directory;
 
@@ -23,7 +26,7 @@ class GateTest {
 
   private Service connect() throws IOException {
     agent = new ScriptedAgent(directory.resolve("a"));
-    client = BreakerClient.create(new BreakerClient.Options(directory.resolve("a"), Duration.ofSeconds(30), "", ""));
+    client = BreakerClient.create(new BreakerClient.Options(directory.resolve("a"), DEADLINE, "", ""));
     client.flush();
     Service pay = client.service("pay");
     pay.knownState();
@@ -80,7 +83,7 @@ class GateTest {
 
   @Test
   void outerPermitPassesTheLocalBreaker() {
-    client = BreakerClient.create(new BreakerClient.Options(directory.resolve("absent"), Duration.ofSeconds(30), "", ""),
+    client = BreakerClient.create(new BreakerClient.Options(directory.resolve("absent"), DEADLINE, "", ""),
         new LocalBreaker(1, Duration.ofHours(1)));
     Service pay = client.service("pay");
     pay.execute(() -> {

@@ -1,6 +1,7 @@
 package breakerd;
 
-import static breakerd.Conditions.await;
+import static breakerd.testing.Conditions.DEADLINE;
+import static breakerd.testing.Conditions.await;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertThrows;
@@ -8,6 +9,8 @@ import static org.junit.jupiter.api.Assertions.assertThrows;
 import breakerd.Protocol.Limits;
 import breakerd.Protocol.Mode;
 import breakerd.internal.pool.PoolSize;
+import breakerd.testing.Conditions;
+import breakerd.testing.StoppedClock;
 import java.io.IOException;
 import java.nio.file.Path;
 import java.time.Duration;
@@ -15,12 +18,13 @@ import java.util.List;
 import java.util.concurrent.CompletableFuture;
 import java.util.stream.Stream;
 import org.junit.jupiter.api.AfterEach;
+import org.junit.jupiter.api.Tag;
 import org.junit.jupiter.api.Test;
-import org.junit.jupiter.api.Timeout;
 import org.junit.jupiter.api.io.TempDir;
 
 /** Nested guards under {@code max_concurrent: 1}. */
-@Timeout(60)
+@Tag("system")
+@StoppedClock
 class HeldSlotTest {
   private static final Duration LONG = Duration.ofHours(1);
 
@@ -31,7 +35,7 @@ class HeldSlotTest {
   private BreakerClient client;
 
   private Service start() {
-    var options = new BreakerClient.Options(directory.resolve("a"), Duration.ofSeconds(30), "", "");
+    var options = new BreakerClient.Options(directory.resolve("a"), DEADLINE, "", "");
     client = new BreakerClient(Link.start(options, tallies));
     client.flush();
     tallies.named("db").limits = new Limits(Mode.OFF, 1);
@@ -56,7 +60,6 @@ class HeldSlotTest {
   }
 
   @AfterEach
-  @Timeout(60)
   void noSlotIsLeaked() throws InterruptedException {
     client.close();
     await(() -> tallies.all().stream().allMatch(tally -> tally.takenSlots.get() == 0));

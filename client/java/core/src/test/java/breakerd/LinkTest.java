@@ -1,5 +1,6 @@
 package breakerd;
 
+import static breakerd.testing.Conditions.DEADLINE;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertInstanceOf;
@@ -8,6 +9,10 @@ import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import breakerd.internal.base.Threads;
+import breakerd.internal.pool.Usage;
+import breakerd.testing.Conditions;
+import breakerd.testing.StoppedClock;
+import breakerd.testing.VirtualClock;
 import java.io.BufferedReader;
 import java.io.IOException;
 import java.net.StandardProtocolFamily;
@@ -29,12 +34,13 @@ import java.util.concurrent.Semaphore;
 import java.util.concurrent.TimeoutException;
 import java.util.function.Supplier;
 import org.junit.jupiter.api.AfterEach;
+import org.junit.jupiter.api.Tag;
 import org.junit.jupiter.api.Test;
-import org.junit.jupiter.api.Timeout;
 import org.junit.jupiter.api.io.TempDir;
 
 /** The test plays the agent on the caller's own thread, so a call that blocks gets no answer. */
-@Timeout(60)
+@Tag("system")
+@StoppedClock
 class LinkTest {
   private static final String POOL_WAIT = "rejected  pay closed pool_wait own ";
   private static final String AN_HOUR = "3600000000";
@@ -61,18 +67,7 @@ class LinkTest {
     send("BRKD\2\200\0\0heartbeat 8");
     assertEquals(8, lines.skip(8));
     Conditions.await(client::isAgentAvailable);
-    keepAlive();
     return client.service("pay");
-  }
-
-  /** Sends empty lines until the socket is closed, so that a slow test does not look like a frozen agent. */
-  private void keepAlive() {
-    Threads.daemon("agent", new FutureTask<Void>(() -> {
-      while (true) {
-        Thread.sleep(500);
-        send("");
-      }
-    })).start();
   }
 
   private void send(String line) throws IOException {
@@ -89,9 +84,9 @@ class LinkTest {
     return line;
   }
 
-  private static int held(Service service) {
+  private static Usage usage(Service service) {
     PoolShare share = service.tally.shares[0];
-    return share.pool.usage(share).own();
+    return share.pool.usage(share);
   }
 
   private static String rejectionOf(Future<?> call) {
@@ -106,7 +101,7 @@ class LinkTest {
 
   @Test
   void asynchronousAcquireGetsItsAnswerOrReturnsThePermit() throws Exception {
-    Service pay = connect(Duration.ofSeconds(30));
+    Service pay = connect(DEADLINE);
     List<CompletableFuture<Permit>> permits = List.of(pay.acquireAsync(), pay.acquireAsync(), pay.acquireAsync());
     for (CompletableFuture<Permit> permit : permits) {
       expect("acquire pay 0");
@@ -121,7 +116,7 @@ class LinkTest {
 
   @Test
   void timersEndCallsWhileTheCommonPoolHangs() throws Exception {
-    Service pay = connect(Duration.ofSeconds(30));
+    Service pay = connect(DEADLINE);
     Semaphore hang = new Semaphore(0);
     Supplier<CompletableFuture<Void>> blocking = () -> CompletableFuture.runAsync(hang::acquireUninterruptibly);
     try {
@@ -143,7 +138,7 @@ class LinkTest {
 
   @Test
   void listenersAndThreadsHaveTheClassLoaderOfTheApplication() throws Exception {
-    Service pay = connect(Duration.ofSeconds(30));
+    Service pay = connect(DEADLINE);
     agent.close();
     ClassLoader application = new ClassLoader() {};
     CompletableFuture<ClassLoader> seen = new CompletableFuture<>();
@@ -162,11 +157,12 @@ class LinkTest {
 
   @Test
   void firstCallAfterRetryHintAsksAgent() throws Exception {
-    Service pay = connect(Duration.ofSeconds(30));
+    Service pay = connect(DEADLINE);
     pay.knownState();
     expect("watch pay");
     send("decision pay t 0  0 none 0 pay open failure_rate own 1 down");
     Conditions.await(() -> pay.knownState() == State.OPEN);
+    VirtualClock.advance(Duration.ofMillis(1));
     assertFalse(pay.acquireAsync().isDone());
     Throwable next = assertThrows(ExecutionException.class, pay.acquireAsync()::get).getCause();
     assertEquals("failure_rate", assertInstanceOf(RejectedException.class, next).code());
@@ -174,7 +170,7 @@ class LinkTest {
 
   @Test
   void claimsAndKindsOfPolicyAreExchangedAndAForgottenServiceIsWatched() throws Exception {
-    Service pay = connect(Duration.ofSeconds(30));
+    Service pay = connect(DEADLINE);
     pay.claim("cart");
     expect("claim pay cart");
     assertEquals(State.UNKNOWN, pay.knownState());
@@ -189,7 +185,7 @@ class LinkTest {
 
   @Test
   void poolIsReportedAndItsLimitOutlastsTheAgent() throws Exception {
-    Service pay = connect(Duration.ofSeconds(30));
+    Service pay = connect(DEADLINE);
     CompletableFuture<Permit> granted = pay.acquireAsync();
     expect("acquire pay");
     send("heartbeat 8\nheartbeat 8");
@@ -205,13 +201,14 @@ class LinkTest {
 
   @Test
   void newProcessAdoptsWhatTheAgentKnows() throws Exception {
-    Service pay = connect(Duration.ofSeconds(30), 3).withoutBreaker();
+    Service pay = connect(DEADLINE, 3).withoutBreaker();
     List<Permit> permits = List.of(pay.acquire(), pay.acquire());
     send("heartbeat 8\nheartbeat 8");
     expect("pool pay 3 option 0 0 2 0 0 0 0 0");
-    long began = System.nanoTime();
-    pay.acquire().report(Outcome.CANCELLED);
-    assertTrue(System.nanoTime() - began >= 250_000_000);
+    CompletableFuture<Permit> early = pay.acquireAsync();
+    assertEquals(1, usage(pay).waiting());
+    VirtualClock.advance(Duration.ofMillis(250));
+    early.get().report(Outcome.CANCELLED);
     send("limits pay enforce 0 50 60000000 7\nheartbeat 8\nheartbeat 8");
     expect("pool pay 3 option 0 0 2 0 0 50 60000000 7");
     CompletableFuture<Permit> waiting = pay.acquireAsync();
@@ -223,7 +220,7 @@ class LinkTest {
 
   @Test
   void heldCallKeepsItsWorkerAndAsksAgain() throws Exception {
-    Service pay = connect(Duration.ofSeconds(30), 100);
+    Service pay = connect(DEADLINE, 100);
     List<BreakerEvent> events = new CopyOnWriteArrayList<>();
     client.listen(events::add);
     for (boolean blocks : List.of(true, false)) {
@@ -231,19 +228,18 @@ class LinkTest {
       expect("acquire pay 0");
       send(POOL_WAIT);
       expect("acquire pay 0");
-      assertEquals(1, held(pay));
-      long granted = System.nanoTime();
+      assertEquals(1, usage(pay).own());
+      VirtualClock.advance(Duration.ofSeconds(1));
       send("granted  p1 1000000  1");
       call.get().report(Outcome.SUCCESS);
-      long micros = (System.nanoTime() - granted) / 1000;
-      assertTrue(Long.parseLong(expect("report pay p1 success").split(" ")[4]) <= micros);
+      assertTrue(Long.parseLong(expect("report pay p1 success").split(" ")[4]) < 1_000_000, "the wait is no latency");
     }
     assertEquals(List.of(), events);
   }
 
   @Test
   void heldCallEndsWithItsCaller() throws Exception {
-    Service pay = connect(Duration.ofSeconds(30), 100);
+    Service pay = connect(DEADLINE, 100);
     CompletableFuture<Permit> cancelled = pay.acquireAsync();
     FutureTask<Permit> interrupted = new FutureTask<>(pay::acquire);
     Thread thread = Threads.daemon("caller", interrupted);
@@ -255,14 +251,14 @@ class LinkTest {
     cancelled.cancel(false);
     thread.interrupt();
     assertEquals("calls_overdue", rejectionOf(interrupted));
-    Conditions.await(() -> held(pay) == 0);
+    Conditions.await(() -> usage(pay).own() == 0);
     CompletableFuture.runAsync(client::flush);
-    assertEquals("sync", lines.readLine());
+    expect("sync");
   }
 
   @Test
   void heldCallOutlastsTheAgent() throws Exception {
-    CompletableFuture<Permit> call = connect(Duration.ofSeconds(30)).acquireAsync();
+    CompletableFuture<Permit> call = connect(DEADLINE).acquireAsync();
     expect("acquire pay 0");
     send(POOL_WAIT);
     agent.close();
@@ -271,7 +267,7 @@ class LinkTest {
 
   @Test
   void callThatCannotWaitIsAllowedInKnownPool() throws Exception {
-    CompletableFuture<Permit> call = connect(Duration.ofSeconds(30), 100).asynchronous().acquireAsync();
+    CompletableFuture<Permit> call = connect(DEADLINE, 100).asynchronous().acquireAsync();
     expect("acquire pay 0");
     send(POOL_WAIT + AN_HOUR);
     call.get().report(Outcome.SUCCESS);
@@ -280,17 +276,17 @@ class LinkTest {
 
   @Test
   void callThatCannotWaitIsRejectedInUnknownPool() throws Exception {
-    Service pay = connect(Duration.ofSeconds(30));
+    Service pay = connect(DEADLINE);
     Future<?> call = CompletableFuture.supplyAsync(() -> pay.callAsync(() -> null).join());
     expect("acquire pay 0");
     send(POOL_WAIT + AN_HOUR);
     assertEquals("calls_overdue", rejectionOf(call));
-    assertTrue(lines.readLine().startsWith("used\tpay\t0\t1\t0"));
+    expect("used pay 0 1 0");
   }
 
   @Test
   void localProbeCoversCallToAnInstance() throws Exception {
-    Service pay = connect(Duration.ofSeconds(30));
+    Service pay = connect(DEADLINE);
     agent.close();
     Runnable fail = () -> pay.acquire().report(Outcome.TIMEOUT);
     Runnable succeed = () -> pay.execute(() -> client.service("pay/a").execute(() -> 1));

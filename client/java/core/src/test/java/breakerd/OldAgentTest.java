@@ -1,10 +1,13 @@
 package breakerd;
 
+import static breakerd.testing.Conditions.DEADLINE;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
+import breakerd.testing.Conditions;
+import breakerd.testing.StoppedClock;
 import java.io.IOException;
 import java.io.InputStream;
 import java.net.StandardProtocolFamily;
@@ -15,16 +18,16 @@ import java.nio.channels.SocketChannel;
 import java.nio.charset.StandardCharsets;
 import java.nio.file.Files;
 import java.nio.file.Path;
-import java.time.Duration;
 import java.util.List;
 import java.util.concurrent.CopyOnWriteArrayList;
 import java.util.logging.Logger;
-import org.junit.jupiter.api.Timeout;
+import org.junit.jupiter.api.Tag;
 import org.junit.jupiter.api.io.TempDir;
 import org.junit.jupiter.params.ParameterizedTest;
 import org.junit.jupiter.params.provider.ValueSource;
 
-@Timeout(60)
+@Tag("system")
+@StoppedClock
 class OldAgentTest {
   private static final String WARNING =
       "the breakerd agent is unavailable, so calls are allowed unguarded: the agent is too old; upgrade it to 0.2.5 or later";
@@ -38,7 +41,7 @@ class OldAgentTest {
     List<String> messages = new CopyOnWriteArrayList<>();
     Logger log = Logger.getLogger("breakerd");
     log.setFilter(entry -> messages.add(entry.getMessage()));
-    try (BreakerClient client = BreakerClient.create(new BreakerClient.Options(socket, Duration.ofSeconds(30), "", ""))) {
+    try (BreakerClient client = BreakerClient.create(new BreakerClient.Options(socket, DEADLINE, "", ""))) {
       Service pay = client.service("pay");
       client.serves("shop");
       pay.execute(() -> 1);

@@ -2,12 +2,17 @@ package breakerd;
 
 import static org.junit.jupiter.api.Assertions.assertEquals;
 
+import breakerd.testing.Conditions;
+import breakerd.testing.StoppedClock;
+import breakerd.testing.VirtualClock;
+import java.time.Duration;
 import java.util.List;
 import java.util.stream.Stream;
+import org.junit.jupiter.api.Tag;
 import org.junit.jupiter.api.Test;
-import org.junit.jupiter.api.Timeout;
 
-@Timeout(60)
+@Tag("system")
+@StoppedClock
 class OpenStreamTest {
   private static final Outcome CUT = Outcome.of(Outcome.Result.FAILURE, "connection_closed");
 
@@ -31,6 +36,16 @@ class OpenStreamTest {
   }
 
   @Test
+  void breakAfterTwoIdleSecondsIsNoStrike() {
+    for (int count = 0; count < 2; count++) {
+      OpenStream idle = open();
+      VirtualClock.advance(Duration.ofSeconds(2));
+      idle.end(CUT);
+    }
+    assertEquals(List.of("", "", "", "", "stream_broken"), kindsAfter(CUT, CUT, CUT));
+  }
+
+  @Test
   void onlyTwoCancellationsInARowClearTheStrikes() {
     assertEquals(List.of("", "", "", "stream_broken", "", "", ""),
         kindsAfter(CUT, CUT, Outcome.ABANDONED, CUT, Outcome.TIMEOUT, Outcome.ABANDONED, CUT));
@@ -41,6 +56,7 @@ class OpenStreamTest {
     kindsAfter(CUT, CUT);
     OpenStream unread = open();
     assertEquals(2, kindsAfter().size());
+    VirtualClock.advance(Duration.ofSeconds(5));
     Conditions.await(() -> kindsAfter().size() == 3);
     unread.end(CUT);
     assertEquals(List.of("", "", "", ""), kindsAfter(CUT));

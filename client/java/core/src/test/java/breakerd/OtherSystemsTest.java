@@ -1,5 +1,6 @@
 package breakerd;
 
+import static breakerd.testing.Conditions.DEADLINE;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
@@ -10,10 +11,12 @@ import java.time.Duration;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.concurrent.TimeUnit;
+import org.junit.jupiter.api.Tag;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.io.TempDir;
 
 /** A program starts and makes its calls on a developer's machine, which has no agent. Only the system's name is imitated. */
+@Tag("system")
 class OtherSystemsTest {
   @Test
   void windows(@TempDir Path folder) throws Exception {
@@ -27,12 +30,12 @@ class OtherSystemsTest {
 
   private static void check(String system, Path output) throws Exception {
     String java = Path.of(System.getProperty("java.home"), "bin", "java").toString();
-    ProcessBuilder builder = new ProcessBuilder(java, "-XX:TieredStopAtLevel=1", "-cp", System.getProperty("java.class.path"),
-        Program.class.getName(), system);
+    ProcessBuilder builder = new ProcessBuilder(java, "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC",
+        "-cp", System.getProperty("java.class.path"), Program.class.getName(), system);
     builder.environment().clear();
     Process process = builder.redirectErrorStream(true).redirectOutput(output.toFile()).start();
     try {
-      assertTrue(process.waitFor(60, TimeUnit.SECONDS));
+      assertTrue(process.waitFor(DEADLINE.toSeconds(), TimeUnit.SECONDS));
     } finally {
       process.destroyForcibly();
     }
@@ -49,7 +52,7 @@ class OtherSystemsTest {
 
     public static void main(String[] args) throws Exception {
       System.setProperty("os.name", args[0]);
-      var options = new BreakerClient.Options(null, Duration.ofSeconds(20), null);
+      var options = new BreakerClient.Options(null, DEADLINE, null);
       FakeBreakerClient fake = new FakeBreakerClient();
       fake.openAfter("pay", 2);
       BreakerClient local = BreakerClient.create(options, new LocalBreaker(2, Duration.ofHours(1)));

@@ -2,6 +2,7 @@ package breakerd;
 
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
+import static org.junit.jupiter.api.Assertions.assertInstanceOf;
 import static org.junit.jupiter.api.Assertions.assertSame;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
@@ -11,6 +12,9 @@ import breakerd.Protocol.Mode;
 import breakerd.internal.pool.PoolSize;
 import breakerd.internal.pool.Reserve;
 import breakerd.internal.pool.Usage;
+import breakerd.testing.Conditions;
+import breakerd.testing.StoppedClock;
+import breakerd.testing.VirtualClock;
 import java.lang.ref.WeakReference;
 import java.lang.reflect.Proxy;
 import java.net.http.HttpResponse;
@@ -21,15 +25,17 @@ import java.util.List;
 import java.util.Map;
 import java.util.TreeMap;
 import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.ExecutionException;
 import java.util.concurrent.ForkJoinPool;
 import java.util.stream.IntStream;
 import java.util.stream.Stream;
 import org.junit.jupiter.api.AfterEach;
+import org.junit.jupiter.api.Tag;
 import org.junit.jupiter.api.Test;
-import org.junit.jupiter.api.Timeout;
 
 /** A client with eight workers and no agent. */
-@Timeout(60)
+@Tag("system")
+@StoppedClock
 class PoolTest {
   private final Tallies tallies = new Tallies(null, PoolSize.ofOption(8));
   private final BreakerClient client =
@@ -45,6 +51,13 @@ class PoolTest {
     Stream.generate(pay::acquire).limit(calls).forEach(held::add);
   }
 
+  private RejectedException rejectionAfterThePatience() {
+    CompletableFuture<Permit> call = pay.acquireAsync();
+    assertEquals(1, pool.usage(share).waiting());
+    VirtualClock.advance(Duration.ofMillis(750));
+    return assertInstanceOf(RejectedException.class, assertThrows(ExecutionException.class, call::get).getCause());
+  }
+
   @AfterEach
   void noWorkerIsLeaked() {
     held.forEach(permit -> permit.report(Outcome.CANCELLED));
@@ -55,7 +68,7 @@ class PoolTest {
   @Test
   void reserveIsKeptOnlyIfItIsEnforced() {
     hold(6, 0);
-    RejectedException rejected = assertThrows(RejectedException.class, pay::acquire);
+    RejectedException rejected = rejectionAfterThePatience();
     assertEquals(List.of("pool_full", "closed", "slow calls hold 6 of 8 workers, and the rest are reserved"),
         List.of(rejected.code(), rejected.state(), rejected.reason()));
     share.tally.limits = new Limits(Mode.OFF, 0);
@@ -69,7 +82,7 @@ class PoolTest {
   void callsInAnHttpClientsQueueKeepTheirWorkers() {
     hold(6, 0);
     held.forEach(permit -> permit.setStage(Grant.QUEUED));
-    assertEquals("pool_full", assertThrows(RejectedException.class, pay::acquire).code());
+    assertEquals("pool_full", rejectionAfterThePatience().code());
   }
 
   @Test

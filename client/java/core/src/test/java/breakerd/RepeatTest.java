@@ -1,6 +1,7 @@
 package breakerd;
 
-import static breakerd.Conditions.await;
+import static breakerd.testing.Conditions.DEADLINE;
+import static breakerd.testing.Conditions.await;
 import static java.util.concurrent.CompletableFuture.completedFuture;
 import static java.util.concurrent.CompletableFuture.failedFuture;
 import static org.junit.jupiter.api.Assertions.assertEquals;
@@ -9,6 +10,7 @@ import static org.junit.jupiter.api.Assertions.assertSame;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
+import breakerd.testing.StoppedClock;
 import java.io.IOException;
 import java.net.ConnectException;
 import java.nio.file.Path;
@@ -21,12 +23,13 @@ import java.util.concurrent.CopyOnWriteArrayList;
 import java.util.concurrent.TimeoutException;
 import java.util.stream.Stream;
 import org.junit.jupiter.api.AfterEach;
+import org.junit.jupiter.api.Tag;
 import org.junit.jupiter.api.Test;
-import org.junit.jupiter.api.Timeout;
 import org.junit.jupiter.api.io.TempDir;
 
 /** The second attempts of repeatable calls. */
-@Timeout(60)
+@Tag("system")
+@StoppedClock
 class RepeatTest {
   private static final List<String> ALL = List.of("a", "b", "c");
   private static final String EQUAL = "weights pay 0 0 0";
@@ -72,7 +75,7 @@ class RepeatTest {
   }
 
   private void start(LocalBreaker local) {
-    client = BreakerClient.create(new BreakerClient.Options(directory.resolve("a"), Duration.ofSeconds(30), "", ""), local);
+    client = BreakerClient.create(new BreakerClient.Options(directory.resolve("a"), DEADLINE, "", ""), local);
     pay = client.service("pay").repeatable();
   }
 

@@ -1,5 +1,6 @@
 package breakerd;
 
+import static breakerd.testing.Conditions.DEADLINE;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertInstanceOf;
 import static org.junit.jupiter.api.Assertions.assertThrows;
@@ -12,6 +13,8 @@ import breakerd.internal.base.Line;
 import breakerd.internal.base.Outbox;
 import breakerd.internal.call.Ended;
 import breakerd.internal.pool.PoolSize;
+import breakerd.testing.StoppedClock;
+import breakerd.testing.VirtualClock;
 import io.grpc.Status;
 import jakarta.ws.rs.WebApplicationException;
 import java.lang.reflect.Proxy;
@@ -24,9 +27,12 @@ import java.util.concurrent.CancellationException;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.TimeoutException;
+import org.junit.jupiter.api.Tag;
 import org.junit.jupiter.api.Test;
 
 /** The lines that calls produce for the agent. */
+@Tag("system")
+@StoppedClock
 class ReportingTest {
   private final Tallies tallies = new Tallies(null, PoolSize.UNKNOWN);
   private final Outbox outbox = tallies.outbox;
@@ -86,16 +92,16 @@ class ReportingTest {
   void timeoutAfterALongerQueueIsAbandonedOnceWithTheServicesTime() throws Exception {
     String answer = pay.execute(() -> {
       Permit call = inStage(Grant.QUEUED);
-      Thread.sleep(500);
+      VirtualClock.advance(Duration.ofMillis(500));
       call.setStage(Grant.SENT);
-      Thread.sleep(10);
+      VirtualClock.advance(Duration.ofMillis(10));
       call.report(Outcome.TIMEOUT);
       throw new TimeoutException();
     }, error -> "fallback");
     assertEquals("fallback", answer);
     List<Line> lines = outcomes(Outbox.Discard.NONE);
     assertEquals(List.of("abandoned"), lines.stream().map(line -> line.text(3)).toList());
-    assertTrue(lines.get(0).number(4) < 500_000);
+    assertEquals(10, lines.get(0).number(4) / 1000);
   }
 
   @Test
@@ -182,23 +188,21 @@ class ReportingTest {
   }
 
   @Test
-  void bodyCountsOnlyWhileItsCallerWaits() throws InterruptedException {
-    long began = System.nanoTime();
+  void bodyCountsOnlyWhileItsCallerWaits() {
     Permit idle = pay.acquire();
     idle.responded();
     idle.reading();
     idle.received();
-    long waitedMicros = (System.nanoTime() - began) / 1000;
     Permit stalled = pay.acquire();
     stalled.responded();
     stalled.reading();
     assertEquals(1, inFlight());
-    Thread.sleep(120);
+    VirtualClock.advance(Duration.ofMillis(120));
     stalled.report(Outcome.ABANDONED);
     idle.report(Outcome.ABANDONED);
     List<Line> lines = outcomes(Outbox.Discard.NONE);
     assertEquals(List.of("abandoned", "succeeded"), List.of(lines.get(0).text(3), lines.get(1).text(0)));
-    assertTrue(lines.get(1).number(4) <= waitedMicros);
+    assertEquals(0, lines.get(1).number(4) / 1000);
   }
 
   @Test
@@ -206,7 +210,7 @@ class ReportingTest {
     terms = Terms.unguarded(1_000_000);
     CompletableFuture<Object> call = new CompletableFuture<>();
     assertInstanceOf(TimeoutException.class, pay.callAsync(() -> call, CompletableFuture::completedFuture).join());
-    assertThrows(CancellationException.class, () -> call.get(30, TimeUnit.SECONDS));
+    assertThrows(CancellationException.class, () -> call.get(DEADLINE.toSeconds(), TimeUnit.SECONDS));
     assertEquals(List.of("timeout"), outcomes(Outbox.Discard.NONE).stream().map(line -> line.text(3)).toList());
   }
 

@@ -7,6 +7,8 @@ import static org.junit.jupiter.api.Assertions.assertTrue;
 import breakerd.internal.pool.PoolSize;
 import breakerd.internal.pool.Reserve;
 import breakerd.internal.pool.Usage;
+import breakerd.testing.Conditions;
+import breakerd.testing.StoppedClock;
 import java.lang.ref.WeakReference;
 import java.nio.file.Path;
 import java.time.Duration;
@@ -17,11 +19,12 @@ import java.util.function.Supplier;
 import java.util.stream.Stream;
 import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.BeforeEach;
+import org.junit.jupiter.api.Tag;
 import org.junit.jupiter.api.Test;
-import org.junit.jupiter.api.Timeout;
 
 /** A client with 16 workers and no agent, whose pool counts request scopes. A service's share is twelve. */
-@Timeout(60)
+@Tag("system")
+@StoppedClock
 class RequestCountTest {
   private final Tallies tallies = new Tallies(null, PoolSize.ofOption(16));
   private final BreakerClient client =

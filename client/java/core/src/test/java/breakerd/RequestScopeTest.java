@@ -1,6 +1,7 @@
 package breakerd;
 
-import static breakerd.Conditions.await;
+import static breakerd.testing.Conditions.DEADLINE;
+import static breakerd.testing.Conditions.await;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertNull;
@@ -8,6 +9,8 @@ import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import breakerd.Protocol.Progress;
+import breakerd.testing.StoppedClock;
+import breakerd.testing.VirtualClock;
 import java.io.IOException;
 import java.nio.file.Path;
 import java.time.Duration;
@@ -15,11 +18,12 @@ import java.util.List;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.Executor;
 import org.junit.jupiter.api.AfterEach;
+import org.junit.jupiter.api.Tag;
 import org.junit.jupiter.api.Test;
-import org.junit.jupiter.api.Timeout;
 import org.junit.jupiter.api.io.TempDir;
 
-@Timeout(60)
+@Tag("system")
+@StoppedClock
 class RequestScopeTest {
   private static final String CONTINUED = "acquire \\S+ 0 \\d+ 0 \\S* \\d \\d+";
   private static final Executor NEW_THREAD = task -> new Thread(task).start();
@@ -34,7 +38,7 @@ class RequestScopeTest {
     agent = new ScriptedAgent(directory.resolve("a"));
     agent.mayRetry = true;
     agent.slots.release(10);
-    client = BreakerClient.create(new BreakerClient.Options(directory.resolve("a"), Duration.ofSeconds(30), "", ""));
+    client = BreakerClient.create(new BreakerClient.Options(directory.resolve("a"), DEADLINE, "", ""));
     client.flush();
     return client.service("pay");
   }
@@ -101,7 +105,7 @@ class RequestScopeTest {
     agent.send("decision pay d1 1000000 1000 1 none 1 pay closed  own");
     client.flush();
     Permit late = pay.acquire();
-    Thread.sleep(late.timeout().orElseThrow().toMillis() + 1);
+    VirtualClock.advance(late.timeout().orElseThrow().plusMillis(1));
     late.report(Outcome.SUCCESS);
     decide("ramping", 1);
     assertThrows(RejectedException.class, pay::acquire);

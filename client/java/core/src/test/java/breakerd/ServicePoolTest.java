@@ -5,7 +5,10 @@ import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import breakerd.internal.pool.PoolSize;
+import breakerd.testing.StoppedClock;
+import breakerd.testing.VirtualClock;
 import java.nio.file.Path;
+import java.time.Duration;
 import java.util.List;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.TimeUnit;
@@ -13,11 +16,12 @@ import java.util.concurrent.TimeoutException;
 import java.util.stream.Stream;
 import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.BeforeEach;
+import org.junit.jupiter.api.Tag;
 import org.junit.jupiter.api.Test;
-import org.junit.jupiter.api.Timeout;
 
 /** Two tables share ten connections, and twenty calls to one of them have begun. */
-@Timeout(60)
+@Tag("system")
+@StoppedClock
 class ServicePoolTest {
   private final Tallies tallies = new Tallies(null, PoolSize.UNKNOWN);
   private final BreakerClient client =
@@ -40,10 +44,10 @@ class ServicePoolTest {
   }
 
   @Test
-  void lockedNameIsRejectedWhileAnotherAnswers() throws InterruptedException {
-    while (!orders.get(19).isDone()) {
+  void lockedNameIsRejectedWhileAnotherAnswers() {
+    for (int answers = 0; answers < 20; answers++) {
       products.acquireAsync().join().report(Outcome.SUCCESS);
-      Thread.sleep(10);
+      VirtualClock.advance(Duration.ofMillis(100));
     }
     assertEquals("slow calls hold 7 of 10 connections, and the rest are reserved",
         orders.get(19).handle((permit, error) -> ((RejectedException) error).reason()).join());
@@ -60,6 +64,7 @@ class ServicePoolTest {
   @Test
   void restartLosesNoCall() {
     List<CompletableFuture<Permit>> reads = Stream.generate(products::acquireAsync).limit(20).toList();
+    VirtualClock.advance(Duration.ofSeconds(1));
     assertThrows(TimeoutException.class, () -> orders.get(7).get(1, TimeUnit.SECONDS));
     Stream.concat(reads.stream(), orders.stream()).map(call -> call.thenAccept(permit -> permit.report(Outcome.SUCCESS)))
         .toList().forEach(CompletableFuture::join);

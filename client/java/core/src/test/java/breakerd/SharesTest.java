@@ -1,11 +1,12 @@
 package breakerd;
 
+import static breakerd.testing.Conditions.DEADLINE;
 import static org.junit.jupiter.api.Assertions.assertArrayEquals;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 
+import breakerd.testing.StoppedClock;
 import java.io.IOException;
 import java.nio.file.Path;
-import java.time.Duration;
 import java.util.ArrayDeque;
 import java.util.ArrayList;
 import java.util.Collections;
@@ -13,12 +14,13 @@ import java.util.Deque;
 import java.util.List;
 import java.util.concurrent.CompletableFuture;
 import org.junit.jupiter.api.AfterEach;
+import org.junit.jupiter.api.Tag;
 import org.junit.jupiter.api.Test;
-import org.junit.jupiter.api.Timeout;
 import org.junit.jupiter.api.io.TempDir;
 
 /** Lists that repeat their instances, whose names are their positions. Sixteen calls are in flight, and one in 19 fails. */
-@Timeout(60)
+@Tag("system")
+@StoppedClock
 class SharesTest {
   private static final int CALLS = 6000;
 
@@ -30,7 +32,7 @@ class SharesTest {
   private void connect(String weights) throws IOException {
     agent = new ScriptedAgent(directory.resolve("a"));
     agent.weights = weights;
-    client = BreakerClient.create(new BreakerClient.Options(directory.resolve("a"), Duration.ofSeconds(30), "", ""));
+    client = BreakerClient.create(new BreakerClient.Options(directory.resolve("a"), DEADLINE, "", ""));
     client.flush();
   }
 

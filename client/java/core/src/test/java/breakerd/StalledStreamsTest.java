@@ -1,6 +1,7 @@
 package breakerd;
 
-import static breakerd.Conditions.await;
+import static breakerd.testing.Conditions.DEADLINE;
+import static breakerd.testing.Conditions.await;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
@@ -10,6 +11,8 @@ import breakerd.Protocol.Mode;
 import breakerd.internal.base.Threads;
 import breakerd.internal.http.BodyWatch;
 import breakerd.internal.pool.PoolSize;
+import breakerd.testing.StoppedClock;
+import breakerd.testing.VirtualClock;
 import java.io.IOException;
 import java.lang.ref.Cleaner;
 import java.net.SocketTimeoutException;
@@ -20,12 +23,13 @@ import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.FutureTask;
 import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.BeforeEach;
+import org.junit.jupiter.api.Tag;
 import org.junit.jupiter.api.Test;
-import org.junit.jupiter.api.Timeout;
 import org.junit.jupiter.api.io.TempDir;
 
 /** What the agent gets for the streams of a prompt name. Each call has a permit, which is a probe unless it may be retried. */
-@Timeout(60)
+@Tag("system")
+@StoppedClock
 class StalledStreamsTest {
   private static final Cleaner CLEANER = Cleaner.create();
 
@@ -42,7 +46,7 @@ class StalledStreamsTest {
     agent = new ScriptedAgent(directory.resolve("a"));
     agent.mayRetry = true;
     agent.slots.release();
-    var options = new BreakerClient.Options(directory.resolve("a"), Duration.ofSeconds(30), "", "");
+    var options = new BreakerClient.Options(directory.resolve("a"), DEADLINE, "", "");
     client = new BreakerClient(Link.start(options, tallies));
     client.flush();
     model = client.service("model");
@@ -69,7 +73,7 @@ class StalledStreamsTest {
 
   private static void timeOut(BodyWatch stream, long millis) {
     assertThrows(SocketTimeoutException.class, () -> stream.observe(() -> {
-      Threads.sleep(millis * 1_000_000);
+      VirtualClock.advance(Duration.ofMillis(millis));
       throw new SocketTimeoutException();
     }));
   }
@@ -102,7 +106,7 @@ class StalledStreamsTest {
     List<BodyWatch> streams = List.of(open(), open());
     assertEquals(List.of("permit cancelled", "permit cancelled"), reports());
     assertEquals(0, tallies.named("model").takenSlots.get());
-    Thread.sleep(500);
+    VirtualClock.advance(Duration.ofMillis(500));
     withData(streams.get(0)).noteClosed();
     assertEquals(List.of("success"), reports());
     assertTrue(agent.sum("succeeded", 4) < 500_000);
@@ -114,7 +118,10 @@ class StalledStreamsTest {
   void stalledReadIsInFlightUntilAnotherThreadClosesIt() throws Exception {
     BodyWatch stream = open();
     CompletableFuture<Integer> data = new CompletableFuture<>();
-    Threads.daemon("reader", new FutureTask<>(() -> stream.observe(data::join))).start();
+    Threads.daemon("reader", new FutureTask<>(() -> stream.observe(() -> {
+      VirtualClock.advance(Duration.ofMillis(600));
+      return data.join();
+    }))).start();
     await(() -> hasInFlight(1));
     assertEquals(0, tallies.named("model").takenSlots.get());
     stream.noteClosed();
@@ -126,7 +133,7 @@ class StalledStreamsTest {
   @Test
   void timeoutThatRanOutWhileNobodyWasReadingIsNoStall() throws Exception {
     BodyWatch stream = open();
-    Thread.sleep(200);
+    VirtualClock.advance(Duration.ofMillis(200));
     timeOut(stream, 0);
     assertEquals(List.of("permit cancelled", "success"), reports());
   }
@@ -135,6 +142,7 @@ class StalledStreamsTest {
   void unreadStreamIsASuccessButCanStillStall() throws Exception {
     BodyWatch unread = open();
     assertEquals(List.of("permit cancelled"), reports());
+    VirtualClock.advance(Duration.ofSeconds(5));
     await(() -> reports().equals(List.of("success")));
     timeOut(unread, 200);
     assertEquals(List.of("timeout"), reports());
@@ -193,6 +201,7 @@ class StalledStreamsTest {
     model.execute(() -> {
       BodyWatch unread = open();
       assertEquals(List.of(), reports());
+      VirtualClock.advance(Duration.ofSeconds(5));
       await(() -> reports().equals(List.of("permit success")));
       unread.noteClosed();
       return null;

@@ -1,5 +1,6 @@
 package breakerd;
 
+import static breakerd.testing.Conditions.DEADLINE;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertTrue;
@@ -16,11 +17,13 @@ import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.TimeUnit;
 import java.util.stream.IntStream;
 import org.junit.jupiter.api.Assertions;
+import org.junit.jupiter.api.Tag;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.params.ParameterizedTest;
 import org.junit.jupiter.params.provider.CsvSource;
 
 /** When the client decides without the agent, and from which state. */
+@Tag("system")
 class TakeoverTest {
   private final Tallies tallies = new Tallies(new LocalBreaker(1, Duration.ofMillis(200)), PoolSize.UNKNOWN);
 
@@ -51,7 +54,7 @@ class TakeoverTest {
       }
     });
     lostIn("closed").allowUndecided(false, false, null).settle(new Ended(Outcome.TIMEOUT, 1));
-    assertTrue(halfOpen.await(1, TimeUnit.MINUTES));
+    assertTrue(halfOpen.await(DEADLINE.toSeconds(), TimeUnit.SECONDS));
   }
 
   @ParameterizedTest

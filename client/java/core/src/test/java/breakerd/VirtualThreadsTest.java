@@ -24,10 +24,10 @@ import java.util.concurrent.Callable;
 import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.ExecutionException;
 import java.util.concurrent.FutureTask;
+import org.junit.jupiter.api.Tag;
 import org.junit.jupiter.api.Test;
-import org.junit.jupiter.api.Timeout;
 
-@Timeout(60)
+@Tag("system")
 class VirtualThreadsTest {
   private static <T> T onVirtualThread(Callable<T> call) throws Exception {
     FutureTask<T> task = new FutureTask<>(call);

@@ -1,6 +1,7 @@
 package breakerd;
 
-import static breakerd.Conditions.await;
+import static breakerd.testing.Conditions.DEADLINE;
+import static breakerd.testing.Conditions.await;
 import static java.util.concurrent.CompletableFuture.completedFuture;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
@@ -14,6 +15,8 @@ import breakerd.internal.base.Outbox;
 import breakerd.internal.base.Threads;
 import breakerd.internal.link.Connection;
 import breakerd.schedulers.NonBlockingThread;
+import breakerd.testing.StoppedClock;
+import breakerd.testing.VirtualClock;
 import java.io.IOException;
 import java.nio.file.Path;
 import java.time.Duration;
@@ -26,17 +29,15 @@ import java.util.concurrent.CopyOnWriteArrayList;
 import java.util.concurrent.ExecutionException;
 import java.util.concurrent.Future;
 import java.util.concurrent.FutureTask;
-import java.util.concurrent.Semaphore;
-import java.util.concurrent.TimeUnit;
 import java.util.concurrent.TimeoutException;
 import java.util.stream.IntStream;
 import java.util.stream.Stream;
 import org.junit.jupiter.api.AfterEach;
+import org.junit.jupiter.api.Tag;
 import org.junit.jupiter.api.Test;
-import org.junit.jupiter.api.Timeout;
 import org.junit.jupiter.api.io.TempDir;
 
-@Timeout(60)
+@Tag("system")
 class WaitTest {
   private static final Duration SHORT = Duration.ofMillis(100);
 
@@ -50,7 +51,7 @@ class WaitTest {
   private Service connect(int workers) throws IOException {
     Path socket = directory.resolve("a");
     agent = new ScriptedAgent(socket);
-    client = BreakerClient.create(new BreakerClient.Options(socket, Duration.ofSeconds(30), "", ""), null, workers)
+    client = BreakerClient.create(new BreakerClient.Options(socket, DEADLINE, "", ""), null, workers)
         .withWait(ChronoUnit.FOREVER.getDuration());
     client.listen(events::add);
     return client.service("pay");
@@ -178,13 +179,16 @@ class WaitTest {
   }
 
   @Test
+  @StoppedClock
   void reserveHoldsBackAttemptsAndCountsWaiters() throws Exception {
     Service pay = connect(9).withoutBreaker();
     List<Permit> held = Stream.generate(pay::acquire).limit(7).toList();
     client.flush();
     agent.send("limits pay enforce 0 100 1000 0");
     client.flush();
-    assertEquals("pool_full", rejectionOf(pay.withWait(SHORT).acquireAsync()).code());
+    CompletableFuture<Permit> hasty = pay.withWait(SHORT).acquireAsync();
+    VirtualClock.advance(SHORT);
+    assertEquals("pool_full", rejectionOf(hasty).code());
     CompletableFuture<Permit> next = pay.acquireAsync();
     Pool pool = pay.tally.shares[0].pool;
     assertEquals(8, pool.heldWithQueued());
@@ -260,7 +264,8 @@ class WaitTest {
 
   @Test
   void waitingCallsKeepTheBackoffShort() throws Exception {
-    Semaphore attempts = new Semaphore(0);
+    // The connection asks for waiting calls after each short part of a pause.
+    List<String> steps = new CopyOnWriteArrayList<>();
     var options = new BreakerClient.Options(directory.resolve("absent"), null, "", "");
     Connection connection = new Connection(options, new Outbox(), new Connection.Listener() {
       @Override
@@ -268,19 +273,19 @@ class WaitTest {
 
       @Override
       public void lose(String problem) {
-        attempts.release();
+        steps.add("attempt");
       }
 
       @Override
       public boolean hasWaitingCalls() {
+        steps.add("part");
         return true;
       }
     });
     Threads.daemon("connection", connection).start();
-    // This takes 1.2 s, and over 10 s with the full backoff.
-    boolean isPrompt = attempts.tryAcquire(25, 10, TimeUnit.SECONDS);
+    await(() -> steps.stream().filter("part"::equals).count() >= 6);
     connection.close();
-    assertTrue(isPrompt);
+    assertFalse(String.join(" ", steps).contains("part part"), steps::toString);
   }
 
   @Test

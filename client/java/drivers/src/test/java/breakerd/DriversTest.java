@@ -22,6 +22,7 @@ import java.time.Duration;
 import java.util.List;
 import java.util.Locale;
 import java.util.Objects;
+import org.junit.jupiter.api.Tag;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.Timeout;
 import org.junit.jupiter.api.function.Executable;
@@ -32,6 +33,7 @@ import redis.clients.jedis.Protocol.Command;
 
 /** The errors of real drivers. Run it through tests/with-databases, which provides the servers. */
 @Timeout(120)
+@Tag("system")
 class DriversTest {
   private static final String HOST = "127.0.0.1";
   private static final int POSTGRES = port("PGPORT");

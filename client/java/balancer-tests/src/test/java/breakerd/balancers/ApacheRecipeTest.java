@@ -1,5 +1,6 @@
 package breakerd.balancers;
 
+import static breakerd.testing.Conditions.DEADLINE;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertInstanceOf;
 import static org.junit.jupiter.api.Assertions.assertThrows;
@@ -8,6 +9,7 @@ import static org.junit.jupiter.api.Assumptions.assumeFalse;
 
 import breakerd.RejectedException;
 import breakerd.spring.BreakerInterceptor;
+import breakerd.testing.StoppedClock;
 import com.sun.net.httpserver.HttpExchange;
 import com.sun.net.httpserver.HttpServer;
 import com.sun.net.httpserver.HttpsConfigurator;
@@ -35,9 +37,9 @@ import java.util.concurrent.atomic.AtomicReference;
 import java.util.stream.Stream;
 import org.junit.jupiter.api.AfterAll;
 import org.junit.jupiter.api.BeforeAll;
+import org.junit.jupiter.api.Tag;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.TestInstance;
-import org.junit.jupiter.api.Timeout;
 import org.junit.jupiter.api.io.TempDir;
 import org.junit.jupiter.params.ParameterizedTest;
 import org.junit.jupiter.params.provider.EnumSource;
@@ -58,13 +60,16 @@ import org.springframework.web.client.RestTemplate;
 
 /** The manual's recipe for Apache's client, beside a twin with the JDK's clients. Each server is a service of its own. */
 @SuppressWarnings("removal") // Boot 4.2 deprecates RestTemplate.
-@Timeout(120)
 @TestInstance(TestInstance.Lifecycle.PER_CLASS)
+@Tag("system")
+@StoppedClock
 class ApacheRecipeTest {
   private static final String HTTP = Recipe.IS_BOOT_3 ? "spring.http.client." : "spring.http.clients.";
   private static final String FEIGN = "spring.cloud.openfeign.client.config.default.";
   private static final int FAILURE_THRESHOLD = 10;
   private static final int CALLS = 40;
+  /** Feign's default read timeout is a minute. Spring's is unlimited, and Apache's timeouts are three minutes. */
+  private static final Duration BEFORE_DEFAULT_TIMEOUTS = Duration.ofSeconds(55);
 
   private final ExecutorService threads = Executors.newCachedThreadPool();
   private final List<AutoCloseable> resources = new ArrayList<>();
@@ -75,6 +80,9 @@ class ApacheRecipeTest {
   private ConfigurableApplicationContext twin;
   private ConfigurableApplicationContext configured;
   private ConfigurableApplicationContext configuredTwin;
+  /** Only calls that must time out use these two. */
+  private ConfigurableApplicationContext hasty;
+  private ConfigurableApplicationContext hastyTwin;
 
   enum Kind { REST_CLIENT, REST_TEMPLATE, UNDER_INTERCEPTOR, FEIGN }
 
@@ -128,19 +136,23 @@ class ApacheRecipeTest {
     Path keys = directory.resolve("keys.p12");
     Process keytool = new ProcessBuilder(System.getProperty("java.home") + "/bin/keytool", "-genkeypair", "-keyalg", "EC",
         "-dname", "CN=pod", "-ext", "san=ip:127.0.0.1", "-storepass", "secret", "-keystore", keys.toString()).start();
-    host = new Host(directory, "services: {}");
+    host = new Host(directory, "defaults: {circuit_breaker: {recovery_timeout: 1h}}");
     recipe = Recipe.fromManual(directory);
     assertEquals(0, keytool.waitFor());
 
     String bundle = "spring.ssl.bundle.jks.pods.";
-    String[] settings = {HTTP + "read-timeout=3s", HTTP + "connect-timeout=3s", HTTP + "redirects=dont-follow",
-        HTTP + "ssl.bundle=pods", FEIGN + "read-timeout=3000", FEIGN + "connect-timeout=3000", FEIGN + "follow-redirects=false",
+    String[] timeouts = {HTTP + "read-timeout=3s", HTTP + "connect-timeout=3s", FEIGN + "read-timeout=3000",
+        FEIGN + "connect-timeout=3000"};
+    String[] settings = {HTTP + "connect-timeout=" + DEADLINE, HTTP + "redirects=dont-follow",
+        HTTP + "ssl.bundle=pods", FEIGN + "follow-redirects=false",
         bundle + "keystore.location=file:" + keys, bundle + "keystore.password=secret",
         bundle + "truststore.location=file:" + keys, bundle + "truststore.password=secret"};
     balanced = run(shop().sources(recipe).properties(FEIGN + "connect-timeout=2000"));
     configured = run(shop().sources(recipe).properties(settings));
+    hasty = run(shop().sources(recipe).properties(timeouts));
     twin = run(shopWithoutApache());
     configuredTwin = run(shopWithoutApache().properties(settings));
+    hastyTwin = run(shopWithoutApache().properties(timeouts));
   }
 
   @AfterAll
@@ -248,10 +260,10 @@ class ApacheRecipeTest {
     });
   }
 
-  private static void assertTakes(int seconds, List<Future<Duration>> calls) throws Exception {
+  private static void assertTakesAtLeast(int seconds, List<Future<Duration>> calls) throws Exception {
     for (Future<Duration> call : calls) {
-      long millis = call.get().toMillis();
-      assertTrue(millis > seconds * 1000L - 100 && millis < 30_000, millis + " ms");
+      long millis = call.get(BEFORE_DEFAULT_TIMEOUTS.toSeconds(), TimeUnit.SECONDS).toMillis();
+      assertTrue(millis > seconds * 1000L - 100, millis + " ms");
     }
   }
 
@@ -260,13 +272,13 @@ class ApacheRecipeTest {
     List<Future<Duration>> calls = new ArrayList<>();
     for (Kind kind : Kind.values()) {
       Pod hanging = pod(exchange -> {
-        Thread.sleep(30_000);
+        Thread.sleep(Duration.ofHours(1));
         return 204;
       });
-      calls.add(timeOut(api(configured, kind), hanging.uri()));
-      calls.add(timeOut(plain(configuredTwin, kind), hanging.uri()));
+      calls.add(timeOut(api(hasty, kind), hanging.uri()));
+      calls.add(timeOut(plain(hastyTwin, kind), hanging.uri()));
     }
-    assertTakes(3, calls);
+    assertTakesAtLeast(3, calls);
   }
 
   @Test
@@ -276,10 +288,10 @@ class ApacheRecipeTest {
     List<Future<Duration>> set = new ArrayList<>();
     for (Kind kind : Kind.values()) {
       unset.add(timeOut(api(balanced, kind), lost));
-      set.add(timeOut(api(configured, kind), lost));
+      set.add(timeOut(api(hasty, kind), lost));
     }
-    assertTakes(2, unset);
-    assertTakes(3, set);
+    assertTakesAtLeast(2, unset);
+    assertTakesAtLeast(3, set);
   }
 
   @ParameterizedTest
@@ -293,7 +305,7 @@ class ApacheRecipeTest {
         return 204;
       });
       List<Future<?>> calls = Stream.<Future<?>>generate(() -> threads.submit(() -> api.get(pod.uri()))).limit(CALLS).toList();
-      missing.await(20, TimeUnit.SECONDS);
+      missing.await(DEADLINE.toSeconds(), TimeUnit.SECONDS);
       assertEquals(CALLS, pod.requests().get());
       for (Future<?> call : calls) {
         call.get();

@@ -1,5 +1,7 @@
 package breakerd.grpc;
 
+import static breakerd.testing.Conditions.DEADLINE;
+import static breakerd.testing.Conditions.await;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertInstanceOf;
@@ -20,12 +22,15 @@ import breakerd.RequestScope;
 import breakerd.Scopes;
 import breakerd.Service;
 import breakerd.grpc.TextCalls.Reply;
+import breakerd.testing.StoppedClock;
+import breakerd.testing.VirtualClock;
 import io.grpc.CallOptions;
 import io.grpc.Channel;
 import io.grpc.ClientCall;
 import io.grpc.ClientInterceptors;
 import io.grpc.ConnectivityState;
 import io.grpc.Context;
+import io.grpc.Deadline;
 import io.grpc.ManagedChannel;
 import io.grpc.MethodDescriptor;
 import io.grpc.MethodDescriptor.MethodType;
@@ -43,10 +48,10 @@ import java.util.concurrent.CopyOnWriteArrayList;
 import java.util.concurrent.ExecutorService;
 import java.util.concurrent.Executors;
 import java.util.concurrent.TimeUnit;
-import java.util.function.BooleanSupplier;
 import java.util.stream.Stream;
 import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.BeforeEach;
+import org.junit.jupiter.api.Tag;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.Timeout;
 import org.junit.jupiter.api.io.TempDir;
@@ -55,7 +60,8 @@ import org.junit.jupiter.params.provider.EnumSource;
 import org.junit.jupiter.params.provider.ValueSource;
 
 /** The interceptors, with a real server and without an agent. */
-@Timeout(value = 60, threadMode = Timeout.ThreadMode.SEPARATE_THREAD)
+@Timeout(value = 5, unit = TimeUnit.MINUTES, threadMode = Timeout.ThreadMode.SEPARATE_THREAD)
+@Tag("system")
 class GrpcBreakerTest {
   private static final String STOCK = "shop.Stock";
   private static final MethodDescriptor<String, String> GET = TextCalls.method(STOCK + "/Get", MethodType.UNARY);
@@ -80,7 +86,7 @@ class GrpcBreakerTest {
 
   @AfterEach
   void stop() throws InterruptedException {
-    plain.shutdownNow().awaitTermination(30, TimeUnit.SECONDS);
+    plain.shutdownNow().awaitTermination(DEADLINE.toSeconds(), TimeUnit.SECONDS);
     server.shutdownNow();
     callbacks.shutdown();
     client.close();
@@ -99,23 +105,20 @@ class GrpcBreakerTest {
     }
   }
 
-  private static void await(BooleanSupplier condition) throws InterruptedException {
-    while (!condition.getAsBoolean()) {
-      Thread.sleep(10);
-    }
-  }
-
   private Channel guarded() {
     return ClientInterceptors.intercept(plain, new GrpcBreaker(client));
   }
 
   private ClientCall<String, String> call(MethodType type) {
-    return call(type, 60_000);
+    return call(type, DEADLINE.toMillis());
   }
 
   private ClientCall<String, String> call(MethodType type, long millis) {
-    CallOptions options = CallOptions.DEFAULT.withDeadlineAfter(millis, TimeUnit.MILLISECONDS);
-    return guarded().newCall(GET.toBuilder().setType(type).build(), options);
+    return call(type, Deadline.after(millis, TimeUnit.MILLISECONDS));
+  }
+
+  private ClientCall<String, String> call(MethodType type, Deadline deadline) {
+    return guarded().newCall(GET.toBuilder().setType(type).build(), CallOptions.DEFAULT.withDeadline(deadline));
   }
 
   private String get(String text) {
@@ -161,8 +164,18 @@ class GrpcBreakerTest {
 
   @ParameterizedTest
   @EnumSource
+  @StoppedClock
   void hangIsATimeoutOrAbandoned(MethodType type) {
-    assertEquals(Code.DEADLINE_EXCEEDED, TextCalls.send(call(type, 300), "hang").code());
+    // The call must be sent before its deadline passes. gRPC's timer then fires in real time.
+    Deadline deadline = Deadline.after(300, TimeUnit.MILLISECONDS, new Deadline.Ticker() {
+      @Override
+      public long nanoTime() {
+        return VirtualClock.nanoTime();
+      }
+    });
+    Reply late = TextCalls.send(call(type, deadline), "hang");
+    VirtualClock.advance(Duration.ofMillis(300));
+    assertEquals(Code.DEADLINE_EXCEEDED, late.code());
     ClientCall<String, String> call = call(type);
     Reply reply = TextCalls.send(call, "hang");
     call.cancel("enough", null);
@@ -252,7 +265,7 @@ class GrpcBreakerTest {
   @EnumSource
   void callFailsUncountedIfItsChannelTerminatesBeforeItsStart(MethodType type) throws InterruptedException {
     final List<ClientCall<String, String>> calls = List.of(call(type), call(type));
-    assertTrue(plain.shutdown().awaitTermination(30, TimeUnit.SECONDS));
+    assertTrue(plain.shutdown().awaitTermination(DEADLINE.toSeconds(), TimeUnit.SECONDS));
     assertEquals(Code.UNAVAILABLE, TextCalls.send(calls.get(0), "OK").code());
     // A terminated channel also releases gRPC's default executor, which then stops.
     callbacks.shutdown();
@@ -262,6 +275,7 @@ class GrpcBreakerTest {
 
   @ParameterizedTest
   @EnumSource
+  @StoppedClock
   void callFailsIfItsChannelTerminatesDuringItsWait(MethodType type) throws InterruptedException {
     var options = new BreakerClient.Options(directory.resolve("absent"), null, "", "");
     client = BreakerClient.create(options, null, 4).withWait(Duration.ofHours(1));
@@ -270,7 +284,7 @@ class GrpcBreakerTest {
     Stream.generate(stock::acquire).limit(30).forEach(permit -> permit.report(Outcome.SUCCESS));
     List<Permit> share = Stream.generate(stock::acquire).limit(3).toList();
     final Reply reply = TextCalls.send(call(type), "OK");
-    assertTrue(plain.shutdown().awaitTermination(30, TimeUnit.SECONDS));
+    assertTrue(plain.shutdown().awaitTermination(DEADLINE.toSeconds(), TimeUnit.SECONDS));
     callbacks.shutdown();
     share.forEach(permit -> permit.report(Outcome.CANCELLED));
     assertEquals(List.of(Code.UNAVAILABLE, List.of()), List.of(reply.code(), requests));

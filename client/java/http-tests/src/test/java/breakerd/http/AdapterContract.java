@@ -1,5 +1,6 @@
 package breakerd.http;
 
+import static breakerd.testing.Conditions.DEADLINE;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertInstanceOf;
@@ -13,6 +14,8 @@ import breakerd.Service;
 import breakerd.http.Caller.Mode;
 import breakerd.http.Caller.Reply;
 import breakerd.http.Caller.Settings;
+import breakerd.testing.StoppedClock;
+import breakerd.testing.VirtualClock;
 import java.io.IOException;
 import java.io.InterruptedIOException;
 import java.net.ConnectException;
@@ -34,22 +37,22 @@ import java.util.concurrent.ExecutorService;
 import java.util.concurrent.Executors;
 import java.util.concurrent.Future;
 import java.util.concurrent.FutureTask;
+import java.util.concurrent.TimeUnit;
 import java.util.stream.Stream;
 import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.DynamicTest;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.TestFactory;
-import org.junit.jupiter.api.Timeout;
 import org.junit.jupiter.api.io.TempDir;
 import org.junit.jupiter.params.ParameterizedTest;
 import org.junit.jupiter.params.provider.EnumSource;
 import org.junit.jupiter.params.provider.ValueSource;
 
 /** What every adapter must do. */
-@Timeout(60)
+@StoppedClock
 abstract class AdapterContract {
-  static final Duration PATIENT = Duration.ofSeconds(20);
-  static final long IDLE_MILLIS = 1_100;
+  static final Duration CONNECT_TIMEOUT = Duration.ofHours(1);
+  static final Duration IDLE = Duration.ofSeconds(1);
   static final List<InetAddress> LOOPBACK = List.of(InetAddress.getLoopbackAddress());
 
   final FakeBreakerClient client = new FakeBreakerClient();
@@ -127,7 +130,7 @@ abstract class AdapterContract {
         pod.reset();
         proxy.tunnels.clear();
         client.reset();
-        try (Caller caller = create(new Settings(mode, LOOPBACK, route.equals("proxy") ? proxy.port() : 0, PATIENT))) {
+        try (Caller caller = create(new Settings(mode, LOOPBACK, route.equals("proxy") ? proxy.port() : 0, DEADLINE))) {
           String seen = seen(() -> scenario.act().run(caller, pod));
           String label = route + ", " + scenario.name() + ", " + mode;
           assertTrue(seen.contains(scenario.seen()), label + ": " + seen);
@@ -209,7 +212,7 @@ abstract class AdapterContract {
     Caller caller = caller(Mode.BALANCED);
     caller.status(pod.url("/"));
     caller.status(other.url("/"));
-    Thread.sleep(IDLE_MILLIS);
+    VirtualClock.advance(IDLE);
     Service service = client.service(pod.service());
     Throwable error = service.execute(() -> new Error(caller.post(pod.url("/drop"))), lost -> lost);
     assertInstanceOf(IOException.class, error);
@@ -230,10 +233,8 @@ abstract class AdapterContract {
   void outageOfAllPodsAddsFewConnections() throws Exception {
     Pod pod = pod();
     pod.isSick = true;
-    long began = System.nanoTime();
     assertEquals(100, failures(caller(Mode.BALANCED), pod.url("/"), 100));
-    double allowed = 11 + 3 * (System.nanoTime() - began) / 1e9;
-    assertTrue(pod.connections.size() > 10 && pod.connections.size() <= allowed, pod.connections.toString());
+    assertEquals(11, pod.connections.size());
   }
 
   @Test
@@ -308,9 +309,8 @@ abstract class AdapterContract {
       keep(new Socket()).connect(out.address());
     }
     agent.mark(out, "out", "test");
-    long began = System.nanoTime();
-    assertTrue(caller.post(out.url("/")).endsWith("ok a"));
-    assertTrue(Duration.ofNanos(System.nanoTime() - began).toSeconds() < 8);
+    // The caller's own connect timeout is an hour, and Linux gives up after two minutes.
+    assertTrue(threads.submit(() -> caller.post(out.url("/"))).get(DEADLINE.toSeconds(), TimeUnit.SECONDS).endsWith("ok a"));
     assertEquals(2, pods.stream().mapToInt(pod -> pod.requests.size()).sum());
     assertEquals(1, agent.lines("chosen \\S+ " + out.instance() + " 1 0 failure .*").size());
   }
@@ -340,16 +340,26 @@ abstract class AdapterContract {
     List<Pod> pods = pods();
     Pod pod = pods.get(0);
     WeighingAgent agent = agent(pod);
-    Caller caller = keep(create(new Settings(Mode.BALANCED, addresses(pods), 0, Duration.ofMillis(1500))));
-    assertThrows(InterruptedIOException.class, () -> caller.status(pod.url("/events?silent")));
+    Caller caller = callerOf(pods);
+    timeOutAfter(0, caller, pod.url("/events?silent"), Duration.ofMillis(50));
     for (int call = 0; call < 5; call++) {
       caller.status(pod.url("/events?whole"));
     }
     assertEquals(List.of(), agent.lines(".* timeout .*"));
-    assertThrows(InterruptedIOException.class, () -> caller.status(pod.url("/events?silent")));
-    assertThrows(InterruptedIOException.class, () -> caller.status(pod.url("/events?first")));
+    // A stream with data stalls after a second.
+    VirtualClock.running(() -> timeOutAfter(0, caller, pod.url("/events?silent"), Duration.ofMillis(1100)));
+    VirtualClock.running(() -> timeOutAfter("first".length(), caller, pod.url("/events?first"), Duration.ofMillis(1100)));
     assertEquals(List.of("chosen", "report", "chosen", "report"),
         agent.lines(".* timeout .*").stream().map(line -> line.split(" ")[0]).toList());
+  }
+
+  /** Waits patiently for the headers and the first bytes of a response, and lets the next read time out. */
+  private static IOException timeOutAfter(int bytes, Caller caller, String url, Duration timeout) throws IOException {
+    try (Reply reply = caller.get(url)) {
+      assertEquals(bytes, reply.body().readNBytes(bytes).length);
+      caller.limitReads(timeout);
+      return assertThrows(InterruptedIOException.class, reply.body()::read);
+    }
   }
 
   /** Guards the following callers with an agent that weighs this pod's service. */
@@ -388,11 +398,11 @@ abstract class AdapterContract {
   }
 
   Caller caller(Mode mode) {
-    return keep(create(new Settings(mode, LOOPBACK, 0, PATIENT)));
+    return keep(create(new Settings(mode, LOOPBACK, 0, DEADLINE)));
   }
 
   private Caller callerOf(List<Pod> pods) {
-    return keep(create(new Settings(Mode.BALANCED, addresses(pods), 0, PATIENT)));
+    return keep(create(new Settings(Mode.BALANCED, addresses(pods), 0, DEADLINE)));
   }
 
   String outcomes(String service) {

@@ -38,6 +38,9 @@ interface Caller extends Closeable {
   /** The source may be null. {@code started} gets an action that cancels the request. */
   Reply send(String method, String url, Source source, Consumer<Runnable> started) throws IOException;
 
+  /** Sets the read timeout of the latest response. Later requests have the usual one. */
+  void limitReads(Duration timeout) throws IOException;
+
   default Reply get(String url) throws IOException {
     return send("GET", url, null, cancel -> {});
   }

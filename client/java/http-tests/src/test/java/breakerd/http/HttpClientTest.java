@@ -1,5 +1,6 @@
 package breakerd.http;
 
+import static breakerd.testing.Conditions.DEADLINE;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertInstanceOf;
@@ -12,13 +13,17 @@ import breakerd.http.Caller.Settings;
 import breakerd.httpclient5.HttpClientBreaker;
 import breakerd.internal.http.HttpCall;
 import breakerd.spring.BreakerInterceptor;
+import breakerd.testing.VirtualClock;
 import java.io.IOException;
 import java.io.InputStream;
 import java.io.OutputStream;
 import java.net.InetAddress;
+import java.net.Socket;
 import java.net.URI;
+import java.time.Duration;
 import java.util.ArrayList;
 import java.util.List;
+import java.util.concurrent.CopyOnWriteArrayList;
 import java.util.concurrent.TimeUnit;
 import java.util.function.Consumer;
 import java.util.function.UnaryOperator;
@@ -26,19 +31,24 @@ import java.util.stream.Stream;
 import org.apache.hc.client5.http.DnsResolver;
 import org.apache.hc.client5.http.HttpHostConnectException;
 import org.apache.hc.client5.http.classic.methods.HttpUriRequestBase;
+import org.apache.hc.client5.http.config.ConnectionConfig;
 import org.apache.hc.client5.http.config.RequestConfig;
 import org.apache.hc.client5.http.impl.DefaultHttpRequestRetryStrategy;
 import org.apache.hc.client5.http.impl.cache.CachingHttpClients;
 import org.apache.hc.client5.http.impl.classic.CloseableHttpClient;
 import org.apache.hc.client5.http.impl.classic.HttpClientBuilder;
 import org.apache.hc.client5.http.impl.io.BasicHttpClientConnectionManager;
+import org.apache.hc.client5.http.impl.io.ManagedHttpClientConnectionFactory;
 import org.apache.hc.client5.http.impl.io.PoolingHttpClientConnectionManagerBuilder;
+import org.apache.hc.client5.http.io.ManagedHttpClientConnection;
 import org.apache.hc.core5.http.ClassicHttpResponse;
 import org.apache.hc.core5.http.ConnectionRequestTimeoutException;
 import org.apache.hc.core5.http.HttpHost;
 import org.apache.hc.core5.http.io.EofSensorInputStream;
 import org.apache.hc.core5.http.io.entity.AbstractHttpEntity;
 import org.apache.hc.core5.util.TimeValue;
+import org.apache.hc.core5.util.Timeout;
+import org.junit.jupiter.api.Tag;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.function.Executable;
 import org.junit.jupiter.params.ParameterizedTest;
@@ -50,7 +60,10 @@ import org.springframework.web.client.HttpServerErrorException;
 import org.springframework.web.client.ResourceAccessException;
 import org.springframework.web.client.RestClient;
 
+@Tag("system")
 class HttpClientTest extends AdapterContract {
+  private final List<ManagedHttpClientConnection> connections = new CopyOnWriteArrayList<>();
+
   @Override
   Caller create(Settings settings) {
     return new ApacheCaller(build(settings, builder -> builder));
@@ -64,7 +77,7 @@ class HttpClientTest extends AdapterContract {
     String service = isNamed ? "shop" : pods.get(0).service();
     BreakerInterceptor breaker = isNamed ? new BreakerInterceptor(client, request -> service) : new BreakerInterceptor(client);
     ClientHttpRequestFactory factory = new HttpComponentsClientHttpRequestFactory(
-        keep(build(new Settings(Mode.BALANCED, addresses(pods), 0, PATIENT), builder -> builder)));
+        keep(build(new Settings(Mode.BALANCED, addresses(pods), 0, DEADLINE), builder -> builder)));
     RestClient rest = isInterceptor ? RestClient.builder().requestFactory(factory).requestInterceptor(breaker).build()
         : RestClient.builder().requestFactory(breaker.around(factory)).build();
     RestClient.RequestHeadersSpec<?> request = rest.get().uri(pods.get(0).url("/"));
@@ -83,14 +96,14 @@ class HttpClientTest extends AdapterContract {
   @ValueSource(booleans = {true, false})
   void springsGuardDoesNotCountAnExcusedCall(boolean isInterceptor) throws Exception {
     Pod pod = pod();
-    CloseableHttpClient http = keep(build(new Settings(Mode.BALANCED, LOOPBACK, 0, PATIENT), HttpClientTest::withShortQueue));
+    CloseableHttpClient http = keep(build(new Settings(Mode.BALANCED, LOOPBACK, 0, DEADLINE), HttpClientTest::withShortQueue));
     ClientHttpRequestFactory factory = new HttpComponentsClientHttpRequestFactory(http);
     BreakerInterceptor breaker = new BreakerInterceptor(client, request -> "shop");
     RestClient rest = isInterceptor ? RestClient.builder().requestFactory(factory).requestInterceptor(breaker).build()
         : RestClient.builder().requestFactory(breaker.around(factory)).build();
     Executable dropped = () -> rest.post().uri(pod.url("/drop")).body("a").retrieve().body(String.class);
     rest.get().uri(pod.url("/")).retrieve().body(String.class);
-    Thread.sleep(IDLE_MILLIS);
+    VirtualClock.advance(IDLE);
     assertTrue(HttpCall.isExcused(assertThrows(ResourceAccessException.class, dropped)));
     assertFalse(HttpCall.isExcused(assertThrows(ResourceAccessException.class, dropped)));
     fillPool(new ApacheCaller(http), pod);
@@ -122,7 +135,7 @@ class HttpClientTest extends AdapterContract {
   @Test
   void callOnAClosedClientIsNoFailureOfTheService() throws Exception {
     Pod pod = pod();
-    CloseableHttpClient http = build(new Settings(Mode.BALANCED, LOOPBACK, 0, PATIENT), builder -> builder);
+    CloseableHttpClient http = build(new Settings(Mode.BALANCED, LOOPBACK, 0, DEADLINE), builder -> builder);
     Caller caller = new ApacheCaller(http);
     assertEquals(200, caller.status(pod.url("/")));
     http.close();
@@ -177,7 +190,7 @@ class HttpClientTest extends AdapterContract {
     Pod out = pods.get(0);
     WeighingAgent agent = agent(out);
     agent.mark(out, "out");
-    Settings settings = new Settings(Mode.BALANCED, addresses(pods), 0, PATIENT);
+    Settings settings = new Settings(Mode.BALANCED, addresses(pods), 0, DEADLINE);
     Caller caller = keep(new ApacheCaller(build(settings, HttpClientTest::withShortQueue)));
     fillPool(caller, pods.get(1));
     agent.mark(out, "out", "test");
@@ -192,7 +205,7 @@ class HttpClientTest extends AdapterContract {
     WeighingAgent agent = agent(out);
     agent.mark(out, "out");
     List<InetAddress> answer = new ArrayList<>(addresses(pods));
-    Caller caller = keep(create(new Settings(Mode.BALANCED, answer, 0, PATIENT)));
+    Caller caller = keep(create(new Settings(Mode.BALANCED, answer, 0, DEADLINE)));
     for (Reply reply : List.of(caller.get(out.url("/")), caller.get(out.url("/")))) {
       reply.text();
     }
@@ -234,7 +247,7 @@ class HttpClientTest extends AdapterContract {
   }
 
   private Caller balanced(UnaryOperator<HttpClientBuilder> customize) {
-    return keep(new ApacheCaller(build(new Settings(Mode.BALANCED, LOOPBACK, 0, PATIENT), customize)));
+    return keep(new ApacheCaller(build(new Settings(Mode.BALANCED, LOOPBACK, 0, DEADLINE), customize)));
   }
 
   /** All versions have this way to set up TLS, and the recent ones deprecate it. */
@@ -245,6 +258,8 @@ class HttpClientTest extends AdapterContract {
     DnsResolver resolver = new FixedResolver(settings.addresses());
     HttpClientBuilder builder = HttpClientBuilder.create()
         .setConnectionManager(PoolingHttpClientConnectionManagerBuilder.create().setMaxConnPerRoute(4)
+            .setConnectionFactory(this::createConnection)
+            .setDefaultConnectionConfig(ConnectionConfig.custom().setConnectTimeout(Timeout.of(CONNECT_TIMEOUT)).build())
             .setDnsResolver(settings.mode() == Mode.PLAIN ? resolver : breaker.resolver(resolver))
             .setSSLSocketFactory(new org.apache.hc.client5.http.ssl.SSLConnectionSocketFactory(Pod.TLS.sslContext())).build())
         .setDefaultRequestConfig(
@@ -252,6 +267,12 @@ class HttpClientTest extends AdapterContract {
         .setRetryStrategy(new DefaultHttpRequestRetryStrategy(1, TimeValue.ofMilliseconds(1)))
         .setProxy(settings.proxyPort() == 0 ? null : new HttpHost("127.0.0.1", settings.proxyPort()));
     return customize.apply(settings.mode() == Mode.PLAIN ? builder : breaker.guard(builder)).build();
+  }
+
+  private ManagedHttpClientConnection createConnection(Socket socket) throws IOException {
+    ManagedHttpClientConnection connection = ManagedHttpClientConnectionFactory.INSTANCE.createConnection(socket);
+    connections.add(connection);
+    return connection;
   }
 
   private record FixedResolver(List<InetAddress> addresses) implements DnsResolver {
@@ -266,7 +287,18 @@ class HttpClientTest extends AdapterContract {
     }
   }
 
-  private record ApacheCaller(CloseableHttpClient http) implements Caller {
+  private final class ApacheCaller implements Caller {
+    private final CloseableHttpClient http;
+
+    ApacheCaller(CloseableHttpClient http) {
+      this.http = http;
+    }
+
+    @Override
+    public void limitReads(Duration timeout) {
+      connections.forEach(connection -> connection.setSocketTimeout(Timeout.of(timeout)));
+    }
+
     @Override
     public Reply send(String method, String url, Source source, Consumer<Runnable> started) throws IOException {
       HttpUriRequestBase request = new HttpUriRequestBase(method, URI.create(url));

@@ -1,5 +1,6 @@
 package breakerd.http;
 
+import static breakerd.testing.Conditions.DEADLINE;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertInstanceOf;
 import static org.junit.jupiter.api.Assertions.assertThrows;
@@ -10,6 +11,7 @@ import breakerd.Service;
 import breakerd.http.Caller.Mode;
 import breakerd.http.Caller.Settings;
 import breakerd.okhttp.OkHttpBreaker;
+import breakerd.testing.VirtualClock;
 import java.io.File;
 import java.io.IOException;
 import java.io.InterruptedIOException;
@@ -26,6 +28,7 @@ import java.util.concurrent.ExecutorService;
 import java.util.concurrent.Executors;
 import java.util.concurrent.Future;
 import java.util.concurrent.Semaphore;
+import java.util.concurrent.TimeUnit;
 import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.function.Consumer;
 import okhttp3.Cache;
@@ -47,11 +50,13 @@ import okhttp3.mockwebserver.MockWebServer;
 import okhttp3.mockwebserver.RecordedRequest;
 import okhttp3.mockwebserver.SocketPolicy;
 import okio.BufferedSink;
+import org.junit.jupiter.api.Tag;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.io.TempDir;
 import org.junit.jupiter.params.ParameterizedTest;
 import org.junit.jupiter.params.provider.ValueSource;
 
+@Tag("system")
 class OkHttpTest extends AdapterContract {
   private static final int INTERNAL_ERROR = 2;
 
@@ -171,7 +176,11 @@ class OkHttpTest extends AdapterContract {
   @Test
   void callTimeoutIsATimeout() throws Exception {
     Pod pod = pod();
-    Caller caller = balanced(builder().callTimeout(Duration.ofSeconds(1)));
+    Duration timeout = Duration.ofMillis(200);
+    Caller caller = new OkCaller(balanced(builder().callTimeout(timeout)).http().newBuilder().addInterceptor(chain -> {
+      VirtualClock.advance(timeout);
+      return chain.proceed(chain.request());
+    }).build());
     assertEquals("timeout", assertThrows(InterruptedIOException.class, () -> caller.get(pod.url("/hang"))).getMessage());
     assertEquals("timeout", outcomes(pod.service()));
   }
@@ -256,7 +265,7 @@ class OkHttpTest extends AdapterContract {
     resets = true;
     Caller caller = caller(Mode.GUARDED);
     assertThrows(IOException.class, () -> caller.post(origin + "/"));
-    Thread.sleep(IDLE_MILLIS);
+    VirtualClock.advance(IDLE);
     assertThrows(IOException.class, () -> caller.post(origin + "/"));
     assertEquals("connect connect", outcomes(origin.replace("https://", "")));
   }
@@ -381,22 +390,33 @@ class OkHttpTest extends AdapterContract {
   }
 
   private static OkHttpClient.Builder builder() {
-    return builder(new Settings(Mode.PLAIN, LOOPBACK, 0, PATIENT));
+    return builder(new Settings(Mode.PLAIN, LOOPBACK, 0, DEADLINE));
   }
 
   private static OkHttpClient.Builder builder(Settings settings) {
     InetSocketAddress proxy = new InetSocketAddress("127.0.0.1", settings.proxyPort());
     return new OkHttpClient.Builder().dns(host -> settings.addresses()).readTimeout(settings.timeout())
+        .connectTimeout(CONNECT_TIMEOUT).writeTimeout(DEADLINE)
         .proxy(settings.proxyPort() == 0 ? Proxy.NO_PROXY : new Proxy(Proxy.Type.HTTP, proxy))
         .sslSocketFactory(Pod.TLS.sslSocketFactory(), Pod.TLS.trustManager());
   }
 
-  private record OkCaller(OkHttpClient http) implements Caller {
+  private record OkCaller(OkHttpClient http, List<Response> responses) implements Caller {
+    OkCaller(OkHttpClient http) {
+      this(http, new CopyOnWriteArrayList<>());
+    }
+
+    @Override
+    public void limitReads(Duration timeout) {
+      responses.getLast().body().source().timeout().timeout(timeout.toNanos(), TimeUnit.NANOSECONDS);
+    }
+
     @Override
     public Reply send(String method, String url, Source source, Consumer<Runnable> started) throws IOException {
       Call call = http.newCall(new Request.Builder().url(url).method(method, source == null ? null : new Body(source)).build());
       started.accept(call::cancel);
       Response response = call.execute();
+      responses.add(response);
       return new Reply(response.code(), response.headers().toString().lines().toList(), response.body().byteStream(), response);
     }
 

@@ -1,5 +1,7 @@
 package breakerd.http;
 
+import static breakerd.testing.Conditions.DEADLINE;
+
 import breakerd.BreakerClient;
 import breakerd.internal.base.Threads;
 import java.io.BufferedReader;
@@ -12,7 +14,6 @@ import java.nio.channels.ServerSocketChannel;
 import java.nio.channels.SocketChannel;
 import java.nio.charset.StandardCharsets;
 import java.nio.file.Path;
-import java.time.Duration;
 import java.util.List;
 import java.util.concurrent.CopyOnWriteArrayList;
 import java.util.concurrent.FutureTask;
@@ -30,7 +31,7 @@ final class WeighingAgent implements Closeable {
     this.service = service;
     try (ServerSocketChannel server = ServerSocketChannel.open(StandardProtocolFamily.UNIX)) {
       server.bind(UnixDomainSocketAddress.of(socket));
-      client = BreakerClient.create(new BreakerClient.Options(socket, Duration.ofSeconds(30), "", ""));
+      client = BreakerClient.create(new BreakerClient.Options(socket, DEADLINE, "", ""));
       channel = server.accept();
     }
     send("BRKD\2\200\0\0heartbeat 8");

@@ -26,6 +26,7 @@ import org.junit.jupiter.api.AfterAll;
 import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.BeforeAll;
 import org.junit.jupiter.api.BeforeEach;
+import org.junit.jupiter.api.Tag;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.Timeout;
 import org.junit.jupiter.api.io.TempDir;
@@ -34,6 +35,7 @@ import org.junit.jupiter.params.provider.CsvSource;
 
 /** Runs the recipe with a real broker, and the agent in the directory that the property {@code breakerd.programs} names. */
 @Timeout(120)
+@Tag("system")
 class RecipeTest {
   private static final List<String> ORDERS = IntStream.range(0, 240).mapToObj("order-%03d"::formatted).toList();
 

@@ -4,17 +4,19 @@ import static org.junit.jupiter.api.Assertions.assertEquals;
 
 import breakerd.FakeBreakerClient;
 import breakerd.Outcome;
+import breakerd.testing.StoppedClock;
 import com.sun.net.httpserver.HttpServer;
 import java.io.IOException;
 import java.net.InetSocketAddress;
 import java.util.List;
 import java.util.concurrent.Semaphore;
+import org.junit.jupiter.api.Tag;
 import org.junit.jupiter.api.Test;
-import org.junit.jupiter.api.Timeout;
 import org.springframework.http.client.JdkClientHttpRequestFactory;
 import org.springframework.web.client.RestClient;
 
-@Timeout(120)
+@Tag("system")
+@StoppedClock
 class BrokenStreamsTest {
   @Test
   void streamsThatKeepBreakingAreFailures() throws IOException {

@@ -1,5 +1,6 @@
 package breakerd.spring;
 
+import static breakerd.testing.Conditions.DEADLINE;
 import static org.assertj.core.api.Assertions.assertThat;
 
 import breakerd.Action;
@@ -20,8 +21,8 @@ import java.util.concurrent.CompletionException;
 import java.util.concurrent.TimeUnit;
 import java.util.function.BiConsumer;
 import java.util.stream.Stream;
+import org.junit.jupiter.api.Tag;
 import org.junit.jupiter.api.Test;
-import org.junit.jupiter.api.Timeout;
 import org.junit.jupiter.api.extension.ExtendWith;
 import org.junit.jupiter.api.io.TempDir;
 import org.springframework.boot.autoconfigure.AutoConfigurations;
@@ -29,7 +30,7 @@ import org.springframework.boot.test.context.runner.ApplicationContextRunner;
 
 /** Each way in which a method or a future ends looks the same without a guard, with a service's, and with the annotation. */
 @ExtendWith(NoThreadIsLeft.class)
-@Timeout(120)
+@Tag("system")
 class CallComparisonTest {
   private static final SQLException DUPLICATE = new SQLException("duplicate", "23505");
 
@@ -117,7 +118,7 @@ class CallComparisonTest {
   private static List<String> end(Ending ending, CompletableFuture<Object> source, CompletableFuture<Object> held) {
     ending.end().accept(source, held);
     return Stream.of(source, held).map(future -> future.handle((value, error) -> ending.name() + ": " + value + " " + error)
-        .orTimeout(30, TimeUnit.SECONDS).join()).toList();
+        .orTimeout(DEADLINE.toSeconds(), TimeUnit.SECONDS).join()).toList();
   }
 
   private void compare(Object expected, Result result, Action<Object, Throwable> guarded) {

@@ -18,6 +18,7 @@ import java.util.List;
 import java.util.concurrent.CompletableFuture;
 import java.util.function.Supplier;
 import org.junit.jupiter.api.AfterEach;
+import org.junit.jupiter.api.Tag;
 import org.junit.jupiter.api.Test;
 import org.springframework.boot.autoconfigure.AutoConfigurations;
 import org.springframework.boot.test.context.runner.ApplicationContextRunner;
@@ -28,6 +29,7 @@ import org.springframework.web.client.RestClient;
 import org.springframework.web.client.RestTemplate;
 
 /** With the option, a rejection is a refused connection to the application, and still a rejection to the library. */
+@Tag("system")
 class ConnectExceptionTest {
   private final FakeBreakerClient fake = new FakeBreakerClient();
   private final BreakerInterceptor breaker = new BreakerInterceptor(fake, request -> "pay").rejectAsConnectException();

@@ -1,5 +1,6 @@
 package breakerd.spring;
 
+import static breakerd.testing.Conditions.DEADLINE;
 import static org.assertj.core.api.Assertions.assertThat;
 import static org.assertj.core.api.Assertions.assertThatThrownBy;
 
@@ -7,6 +8,8 @@ import breakerd.FakeBreakerClient;
 import breakerd.Outcome;
 import breakerd.Outcome.Result;
 import breakerd.Permit;
+import breakerd.testing.Conditions;
+import breakerd.testing.StoppedClock;
 import com.sun.net.httpserver.HttpExchange;
 import com.sun.net.httpserver.HttpServer;
 import java.io.ByteArrayInputStream;
@@ -25,7 +28,6 @@ import java.util.TreeMap;
 import java.util.concurrent.Callable;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CopyOnWriteArrayList;
-import java.util.concurrent.FutureTask;
 import java.util.concurrent.Semaphore;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.atomic.AtomicBoolean;
@@ -35,8 +37,8 @@ import java.util.logging.Logger;
 import java.util.stream.Stream;
 import org.aopalliance.intercept.MethodInterceptor;
 import org.junit.jupiter.api.AfterEach;
+import org.junit.jupiter.api.Tag;
 import org.junit.jupiter.api.Test;
-import org.junit.jupiter.api.Timeout;
 import org.junit.jupiter.api.extension.ExtendWith;
 import org.junit.jupiter.params.ParameterizedTest;
 import org.junit.jupiter.params.provider.MethodSource;
@@ -61,7 +63,8 @@ import org.springframework.web.client.RestTemplate;
 
 /** Each use of a {@code RestClient} looks the same with and without the interceptor, to the server and to the caller. */
 @ExtendWith(NoThreadIsLeft.class)
-@Timeout(180)
+@Tag("system")
+@StoppedClock
 class HttpComparisonTest {
   private final FakeBreakerClient fake = new FakeBreakerClient();
   private final BreakerInterceptor interceptor = new BreakerInterceptor(fake, request -> "pay");
@@ -161,8 +164,10 @@ class HttpComparisonTest {
   }
 
   static Stream<ClientHttpRequestFactory> factories() {
+    ReactorClientHttpRequestFactory reactor = new ReactorClientHttpRequestFactory();
+    reactor.setReadTimeout(DEADLINE);
     return Stream.of(new SimpleClientHttpRequestFactory(), new JdkClientHttpRequestFactory(),
-        new HttpComponentsClientHttpRequestFactory(), new ReactorClientHttpRequestFactory());
+        new HttpComponentsClientHttpRequestFactory(), reactor);
   }
 
   @ParameterizedTest
@@ -228,10 +233,7 @@ class HttpComparisonTest {
   @Test
   void droppedResponseReturnsItsPermit() throws InterruptedException {
     client(interceptor).get().exchange((request, response) -> response.getStatusCode(), false);
-    while (fake.outcomes("pay").isEmpty()) {
-      System.gc();
-      Thread.sleep(10);
-    }
+    Conditions.collectUntil(() -> !fake.outcomes("pay").isEmpty());
     assertThat(fake.outcomes("pay")).containsExactly(Outcome.SUCCESS);
   }
 
@@ -260,44 +262,6 @@ class HttpComparisonTest {
     assertThat(fake.outcomes("pay")).containsExactly(Outcome.IGNORED);
   }
 
-  @Test
-  void closedStallIsAbandonedWithAndWithoutAnOuterGuard() throws Exception {
-    server.createContext("/stalled", exchange -> {
-      exchange.sendResponseHeaders(200, 0);
-      exchange.getResponseBody().flush();
-    });
-    Callable<Object> call = () -> client(interceptor).get().uri("/stalled").exchange((request, response) -> {
-      InputStream body = response.getBody();
-      CompletableFuture.delayedExecutor(1, TimeUnit.SECONDS).execute(new FutureTask<>(() -> {
-        body.close();
-        return null;
-      }));
-      return body.read();
-    });
-    assertThatThrownBy(call::call).hasCauseInstanceOf(IOException.class);
-    assertThat(inOuterGuard(call)).isEqualTo("fallback");
-    assertThat(fake.outcomes("pay")).containsExactly(Outcome.ABANDONED, Outcome.ABANDONED);
-  }
-
-  @Test
-  void readTimeoutCountsOnlyIfTheCallerIsReading() throws Exception {
-    server.createContext("/stalled", exchange -> {
-      exchange.sendResponseHeaders(200, 0);
-      exchange.getResponseBody().flush();
-    });
-    JdkClientHttpRequestFactory factory = new JdkClientHttpRequestFactory();
-    streaming(factory).get().retrieve().toBodilessEntity();
-    factory.setReadTimeout(1000);
-    fake.reset();
-    assertThat(inOuterGuard(() -> streaming(factory).get().uri("/stalled").retrieve().body(String.class))).isEqualTo("fallback");
-    assertThatThrownBy(() -> inOuterGuard(() -> streaming(factory).get().uri("/stalled").exchange((request, response) -> {
-      InputStream body = response.getBody();
-      return CompletableFuture.supplyAsync(() -> body, CompletableFuture.delayedExecutor(1500, TimeUnit.MILLISECONDS))
-          .join().read();
-    }))).hasRootCauseInstanceOf(IOException.class);
-    assertThat(fake.outcomes("pay")).extracting(Outcome::result).containsExactly(Result.TIMEOUT, Result.SUCCESS);
-  }
-
   @ParameterizedTest
   @MethodSource("factories")
   void uploadArrivesWhileItIsWritten(ClientHttpRequestFactory factory) {
@@ -309,7 +273,7 @@ class HttpComparisonTest {
     assertThat(streaming(factory).post().uri("/upload").body(out -> {
       out.write(new byte[1 << 16]);
       out.flush();
-      out.write(firstByte.orTimeout(30, TimeUnit.SECONDS).join());
+      out.write(firstByte.orTimeout(DEADLINE.toSeconds(), TimeUnit.SECONDS).join());
     }).retrieve().body(String.class)).isEqualTo("answer");
   }
 

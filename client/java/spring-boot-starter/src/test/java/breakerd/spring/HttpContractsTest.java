@@ -1,5 +1,6 @@
 package breakerd.spring;
 
+import static breakerd.testing.Conditions.DEADLINE;
 import static org.assertj.core.api.Assertions.assertThat;
 import static org.assertj.core.api.Assertions.assertThatThrownBy;
 
@@ -17,8 +18,8 @@ import java.time.Duration;
 import java.util.List;
 import java.util.stream.Stream;
 import org.junit.jupiter.api.AfterEach;
+import org.junit.jupiter.api.Tag;
 import org.junit.jupiter.api.Test;
-import org.junit.jupiter.api.Timeout;
 import org.junit.jupiter.params.ParameterizedTest;
 import org.junit.jupiter.params.provider.MethodSource;
 import org.springframework.beans.factory.DisposableBean;
@@ -34,8 +35,8 @@ import org.springframework.web.client.HttpServerErrorException;
 import org.springframework.web.client.ResourceAccessException;
 import org.springframework.web.client.RestTemplate;
 
-/** Redirects, name lookups, timeouts and the kinds of request factory. */
-@Timeout(60)
+/** Redirects, name lookups and the kinds of request factory. */
+@Tag("system")
 class HttpContractsTest {
   private final FakeBreakerClient fake = new FakeBreakerClient();
   private final BreakerInterceptor breaker = new BreakerInterceptor(fake);
@@ -74,8 +75,14 @@ class HttpContractsTest {
   static Stream<ClientHttpRequestFactory> following() {
     return Stream.of(new SimpleClientHttpRequestFactory(), new HttpComponentsClientHttpRequestFactory(),
         new JdkClientHttpRequestFactory(HttpClient.newBuilder().followRedirects(HttpClient.Redirect.NORMAL).build()),
-        new JettyClientHttpRequestFactory(),
-        new ReactorClientHttpRequestFactory(reactor.netty.http.client.HttpClient.create().followRedirect(true)));
+        jetty(), new ReactorClientHttpRequestFactory(reactor.netty.http.client.HttpClient.create().followRedirect(true)));
+  }
+
+  private static JettyClientHttpRequestFactory jetty() {
+    JettyClientHttpRequestFactory jetty = new JettyClientHttpRequestFactory();
+    jetty.setConnectTimeout(DEADLINE);
+    jetty.setReadTimeout(DEADLINE);
+    return jetty;
   }
 
   private String redirect(BreakerInterceptor guard, ClientHttpRequestFactory factory, String target) {
@@ -125,24 +132,9 @@ class HttpContractsTest {
   }
 
   @Test
-  void readTimeoutEndsTheStalledBodyOfAnError() {
-    first.createContext("/stalled", exchange -> {
-      exchange.sendResponseHeaders(503, 0);
-      exchange.getResponseBody().flush();
-    });
-    JdkClientHttpRequestFactory factory = new JdkClientHttpRequestFactory();
-    new RestTemplate(factory).getForObject("http://" + host(first) + "/200", String.class);
-    factory.setReadTimeout(1000);
-    RestTemplate guarded = new RestTemplate(breaker.around(factory));
-    assertThatThrownBy(() -> guarded.getForObject("http://" + host(first) + "/stalled", String.class))
-        .isInstanceOf(HttpServerErrorException.class);
-    assertThat(fake.outcomes(host(first))).extracting(Outcome::kind).containsExactly("http_503");
-  }
-
-  @Test
   void wrappedFactoriesAndJettyUploadAndCountOnce() throws Exception {
     ClientHttpRequestFactory simple = new SimpleClientHttpRequestFactory();
-    JettyClientHttpRequestFactory jetty = new JettyClientHttpRequestFactory();
+    JettyClientHttpRequestFactory jetty = jetty();
     List<ClientHttpRequestFactory> factories = List.of(jetty, new BufferingClientHttpRequestFactory(simple),
         new InterceptingClientHttpRequestFactory(simple, List.of(breaker)), breaker.around(simple));
     for (ClientHttpRequestFactory factory : factories) {

@@ -1,5 +1,6 @@
 package breakerd.spring;
 
+import static breakerd.testing.Conditions.DEADLINE;
 import static org.assertj.core.api.Assertions.assertThat;
 
 import java.time.Instant;
@@ -28,9 +29,9 @@ final class NoThreadIsLeft implements BeforeEachCallback, AfterEachCallback {
 
   @Override
   public void afterEach(ExtensionContext context) throws InterruptedException {
-    Instant deadline = Instant.now().plusSeconds(30);
+    Instant deadline = Instant.now().plus(DEADLINE);
     while (!left().isEmpty() && Instant.now().isBefore(deadline)) {
-      Thread.sleep(10);
+      Thread.sleep(50);
     }
     assertThat(left()).isEmpty();
   }

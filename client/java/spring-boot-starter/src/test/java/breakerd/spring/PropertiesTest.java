@@ -8,6 +8,8 @@ import breakerd.Outcome;
 import breakerd.Permit;
 import breakerd.RejectedException;
 import breakerd.Service;
+import breakerd.testing.StoppedClock;
+import breakerd.testing.VirtualClock;
 import java.io.EOFException;
 import java.io.IOException;
 import java.io.InterruptedIOException;
@@ -21,9 +23,10 @@ import java.nio.charset.StandardCharsets;
 import java.nio.file.Path;
 import java.time.Duration;
 import java.util.Map;
+import java.util.concurrent.CompletableFuture;
 import java.util.stream.IntStream;
+import org.junit.jupiter.api.Tag;
 import org.junit.jupiter.api.Test;
-import org.junit.jupiter.api.Timeout;
 import org.junit.jupiter.api.io.TempDir;
 import org.springframework.boot.autoconfigure.AutoConfigurations;
 import org.springframework.boot.autoconfigure.context.ConfigurationPropertiesAutoConfiguration;
@@ -33,7 +36,7 @@ import org.springframework.http.HttpMethod;
 import org.springframework.http.HttpRequest;
 import org.springframework.http.client.JdkClientHttpRequestFactory;
 
-@Timeout(60)
+@Tag("system")
 class PropertiesTest {
   private final ApplicationContextRunner runner = new ApplicationContextRunner()
       .withConfiguration(AutoConfigurations.of(BreakerAutoConfiguration.class))
@@ -88,6 +91,7 @@ class PropertiesTest {
   public record Wrapper(Object getTargetDataSource) {}
 
   @Test
+  @StoppedClock
   void poolHasTheSizeOfItsDataSourceOrItsNumber() {
     for (String pool : new String[] {"dataSource", "4"}) {
       runner.withBean("dataSource", Wrapper.class, () -> new Wrapper(new Connections(4)))
@@ -96,7 +100,9 @@ class PropertiesTest {
             client.service("db/products").execute(() -> 1);
             Service orders = client.service("db/orders").withWait(Duration.ofMillis(1));
             Permit[] held = {orders.acquire(), orders.acquire(), orders.acquire()};
-            assertThatThrownBy(orders::acquire).hasMessageContaining("3 of 4 connections");
+            CompletableFuture<Permit> fourth = orders.acquireForBlockedThread();
+            VirtualClock.advance(Duration.ofMillis(1));
+            assertThatThrownBy(fourth::join).hasMessageContaining("3 of 4 connections");
             for (Permit permit : held) {
               permit.report(Outcome.CANCELLED);
             }

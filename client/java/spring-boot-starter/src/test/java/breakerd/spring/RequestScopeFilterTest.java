@@ -5,6 +5,7 @@ import static org.assertj.core.api.Assertions.assertThat;
 import breakerd.EnclosingGuards;
 import breakerd.FakeBreakerClient;
 import breakerd.Scopes;
+import breakerd.testing.Conditions;
 import java.net.HttpURLConnection;
 import java.net.URI;
 import java.util.List;
@@ -12,8 +13,8 @@ import java.util.concurrent.Callable;
 import java.util.concurrent.CopyOnWriteArrayList;
 import org.junit.jupiter.api.AfterAll;
 import org.junit.jupiter.api.BeforeAll;
+import org.junit.jupiter.api.Tag;
 import org.junit.jupiter.api.Test;
-import org.junit.jupiter.api.Timeout;
 import org.junit.jupiter.params.ParameterizedTest;
 import org.junit.jupiter.params.provider.CsvSource;
 import org.springframework.boot.autoconfigure.AutoConfigurations;
@@ -28,7 +29,7 @@ import org.springframework.web.bind.annotation.RestController;
 import org.springframework.web.context.request.async.DeferredResult;
 import org.springframework.web.servlet.mvc.method.annotation.StreamingResponseBody;
 
-@Timeout(120)
+@Tag("system")
 class RequestScopeFilterTest {
   private static final String FILTER = "breakerRequestScopeFilter";
   private static ConfigurableApplicationContext shop;
@@ -106,9 +107,7 @@ class RequestScopeFilterTest {
     HttpURLConnection connection = (HttpURLConnection) address.toURL().openConnection();
     assertThat(connection.getResponseCode()).isEqualTo(status);
     assertThat(pages.scopes).hasSize(steps).doesNotContainNull().containsOnly(pages.scopes.get(0));
-    while (pages.carried.run(Scopes::current) != null) {
-      Thread.sleep(20);
-    }
+    Conditions.await(() -> pages.carried.run(Scopes::current) == null);
     connection.disconnect();
   }
 

@@ -1,5 +1,6 @@
 package breakerd.bridge;
 
+import static breakerd.testing.Conditions.DEADLINE;
 import static org.assertj.core.api.Assertions.assertThat;
 
 import java.io.IOException;
@@ -32,7 +33,7 @@ final class AgentProcess {
   }
 
   String control(String verb, String argument) throws Exception {
-    return run(PROGRAMS + "/breakerctl", "--socket", socket.toString(), "--deadline", "30s",
+    return run(PROGRAMS + "/breakerctl", "--socket", socket.toString(), "--deadline", DEADLINE.toSeconds() + "s",
         "--namespace", "shop", verb, argument);
   }
 

@@ -1,5 +1,6 @@
 package breakerd.bridge;
 
+import static breakerd.testing.Conditions.DEADLINE;
 import static org.assertj.core.api.Assertions.assertThat;
 import static org.assertj.core.api.Assertions.assertThatThrownBy;
 import static org.awaitility.Awaitility.await;
@@ -25,6 +26,7 @@ import org.awaitility.Awaitility;
 import org.junit.jupiter.api.AfterAll;
 import org.junit.jupiter.api.BeforeAll;
 import org.junit.jupiter.api.BeforeEach;
+import org.junit.jupiter.api.Tag;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.params.ParameterizedTest;
 import org.junit.jupiter.params.provider.EnumSource;
@@ -35,6 +37,7 @@ import reactor.core.publisher.Flux;
 import reactor.core.publisher.Mono;
 
 /** What a whole application reports and shows, with a fake agent. */
+@Tag("system")
 class ApplicationTest {
   private static final FakeBreakerClient FAKE = new FakeBreakerClient();
   private static ConfigurableApplicationContext shop;
@@ -42,7 +45,8 @@ class ApplicationTest {
 
   @BeforeAll
   static void start() {
-    Awaitility.setDefaultPollInterval(Duration.ofMillis(5));
+    Awaitility.setDefaultPollInterval(Duration.ofMillis(20));
+    Awaitility.setDefaultTimeout(DEADLINE);
     shop = Shop.start(FAKE, "breakerd.services.stock=Other,Stock*");
     registry = shop.getBean(CircuitBreakerRegistry.class);
   }

@@ -1,11 +1,14 @@
 package breakerd.bridge;
 
+import static breakerd.testing.Conditions.DEADLINE;
 import static org.assertj.core.api.Assertions.assertThat;
 import static org.awaitility.Awaitility.await;
 
 import breakerd.BreakerClient;
 import breakerd.Outcome;
 import breakerd.Service;
+import breakerd.testing.StoppedClock;
+import breakerd.testing.VirtualClock;
 import io.github.resilience4j.circuitbreaker.CallNotPermittedException;
 import io.github.resilience4j.circuitbreaker.CircuitBreaker;
 import io.github.resilience4j.circuitbreaker.CircuitBreaker.State;
@@ -19,12 +22,14 @@ import java.util.ArrayList;
 import java.util.List;
 import java.util.Map;
 import java.util.concurrent.CopyOnWriteArrayList;
+import java.util.function.BooleanSupplier;
 import java.util.logging.Level;
 import java.util.logging.Logger;
 import java.util.stream.IntStream;
 import org.awaitility.Awaitility;
 import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.BeforeEach;
+import org.junit.jupiter.api.Tag;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.io.TempDir;
 import org.junit.jupiter.params.ParameterizedTest;
@@ -32,7 +37,10 @@ import org.junit.jupiter.params.provider.ValueSource;
 import reactor.core.publisher.Mono;
 
 /** Who decides, and which state is shown, with a real agent. */
+@Tag("system")
 class AuthorityTest {
+  /** Each check starts a process. */
+  private static final Duration STATUS_INTERVAL = Duration.ofMillis(250);
   private static final CircuitBreakerConfig STRICT = CircuitBreakerConfig.custom().slidingWindowSize(4)
       .permittedNumberOfCallsInHalfOpenState(3).waitDurationInOpenState(Duration.ofHours(1)).build();
 
@@ -43,14 +51,14 @@ class AuthorityTest {
 
   @BeforeEach
   void start(@TempDir Path directory) throws IOException {
-    Awaitility.setDefaultPollInterval(Duration.ofMillis(5));
-    Awaitility.setDefaultTimeout(Duration.ofSeconds(60));
+    Awaitility.setDefaultPollInterval(Duration.ofMillis(20));
+    Awaitility.setDefaultTimeout(DEADLINE);
     agent = new AgentProcess(directory, """
         services:
-          listed: {circuit_breaker: {failure_threshold: 7}}
-          watched: {circuit_breaker: {failure_threshold: 2, enforce: 0%}}
+          listed: {circuit_breaker: {failure_threshold: 7, recovery_timeout: 1h}}
+          watched: {circuit_breaker: {failure_threshold: 2, enforce: 0%, recovery_timeout: 1h}}
           partial: {circuit_breaker: {enforce: 10%}}
-          limited: {circuit_breaker: {failure_threshold: 1, max_concurrent: 1}}
+          limited: {circuit_breaker: {failure_threshold: 1, max_concurrent: 1, recovery_timeout: 1h}}
           imported: {circuit_breaker: {failure_threshold: 4, recovery_timeout: 1h}}
           probed: {circuit_breaker: {failure_threshold: 1, recovery_timeout: 10ms, half_open: {permits: 8}, ramp: off}}
         """);
@@ -126,15 +134,16 @@ class AuthorityTest {
   }
 
   @Test
+  @StoppedClock
   void failedProbesDoNotOpenTheApplicationsBreaker() {
     CircuitBreaker pay = registry.circuitBreaker("pay", CircuitBreakerConfig.from(STRICT).slidingWindowSize(12).build());
     List<State> states = states(pay);
     for (int failure = 0; failure < 12; failure++) {
-      await().until(() -> fail(pay, 1) == 1);
+      awaitInSteps(() -> fail(pay, 1) == 1);
     }
     assertThat(states).containsExactly(State.OPEN);
     assertThat(pay.getMetrics().getNumberOfFailedCalls()).isEqualTo(10);
-    await().until(() -> succeed(pay, 1) == 1 && pay.getMetrics().getNumberOfFailedCalls() == 0);
+    awaitInSteps(() -> succeed(pay, 1) == 1 && pay.getMetrics().getNumberOfFailedCalls() == 0);
     assertThat(pay.getState()).isIn(State.HALF_OPEN, State.CLOSED);
   }
 
@@ -169,6 +178,7 @@ class AuthorityTest {
 
   @ParameterizedTest
   @ValueSource(strings = {"unlisted", "imported"})
+  @StoppedClock
   void eachCloseStartsAfresh(String name) {
     CircuitBreaker pay = registry.circuitBreaker(name);
     for (int round = 0; round < 3; round++) {
@@ -215,12 +225,14 @@ class AuthorityTest {
   @Test
   void agentShowsTheApplicationsTrip() {
     fail(registry.circuitBreaker("pay"), 9);
-    await().untilAsserted(() -> assertThat(agent.control("status", "--format=json")).contains("application_breaker"));
+    await().pollInterval(STATUS_INTERVAL).untilAsserted(() -> assertThat(agent.control("status", "--format=json"))
+        .contains("application_breaker"));
     assertThat(client.service("pay").execute(() -> "ok")).isEqualTo("ok");
   }
 
   @ParameterizedTest
   @ValueSource(ints = {4, 10})
+  @StoppedClock
   void defaultWaitEndsEarlyOnlyAtFullEnforcement(int window) {
     CircuitBreakerConfig config = CircuitBreakerConfig.custom().slidingWindowSize(window).build();
     CircuitBreaker pay = registry.circuitBreaker("pay", config);
@@ -230,7 +242,7 @@ class AuthorityTest {
     registry.circuitBreaker("forced").transitionToOpenState();
     fail(pay, window);
     assertThat(pay.getState()).isEqualTo(State.OPEN);
-    await().atMost(Duration.ofSeconds(40)).until(() -> {
+    awaitInSteps(() -> {
       assertThat(waiting).allMatch(breaker -> succeed(breaker, 1) == 0);
       return succeed(pay, 5) == 5;
     });
@@ -279,13 +291,21 @@ class AuthorityTest {
         succeed(registry.circuitBreaker(name), 1);
         tax.of(name).execute(() -> "ok");
       }
-      await().untilAsserted(() -> assertThat(agent.control("status", "--format=json")).containsOnlyOnce("name_collision")
-          .containsPattern("cart.*tax"));
+      await().pollInterval(STATUS_INTERVAL).untilAsserted(() -> assertThat(agent.control("status", "--format=json"))
+          .containsOnlyOnce("name_collision").containsPattern("cart.*tax"));
     }
   }
 
+  /** Advances the stopped clock before each check, so that the library sees steady traffic. */
+  private static void awaitInSteps(BooleanSupplier condition) {
+    await().until(() -> {
+      VirtualClock.advance(Duration.ofMillis(100));
+      return condition.getAsBoolean();
+    });
+  }
+
   private BreakerClient connect() {
-    BreakerClient connecting = BreakerClient.create(new BreakerClient.Options(agent.socket, Duration.ofSeconds(5), "", "shop"));
+    BreakerClient connecting = BreakerClient.create(new BreakerClient.Options(agent.socket, DEADLINE, "", "shop"));
     await().until(connecting::isAgentAvailable);
     return connecting;
   }

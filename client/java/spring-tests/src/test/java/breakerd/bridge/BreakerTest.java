@@ -7,6 +7,8 @@ import static org.assertj.core.api.Assertions.catchThrowable;
 import breakerd.FakeBreakerClient;
 import breakerd.Outcome;
 import breakerd.Outcome.Result;
+import breakerd.testing.StoppedClock;
+import breakerd.testing.VirtualClock;
 import io.github.resilience4j.circuitbreaker.CallNotPermittedException;
 import io.github.resilience4j.circuitbreaker.CircuitBreaker;
 import io.github.resilience4j.circuitbreaker.CircuitBreaker.State;
@@ -32,6 +34,7 @@ import java.util.stream.Stream;
 import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.Test;
 
+@StoppedClock
 class BreakerTest {
   private final FakeBreakerClient fake = new FakeBreakerClient();
   private final Services services = new Services(fake, Map.of(), "shop");
@@ -132,12 +135,12 @@ class BreakerTest {
   }
 
   @Test
-  void burstOnAnEventLoopStartsOneProbeBeforeItsAnswer() throws InterruptedException {
+  void burstOnAnEventLoopStartsOneProbeBeforeItsAnswer() {
     SparePermits spares = new SparePermits();
     fake.openBreaker("pay");
     spares.exchange(Ticket.request(fake.service("pay")), breakerd.State.OPEN);
     // The rejection expires after a second.
-    Thread.sleep(1100);
+    VirtualClock.advance(Duration.ofSeconds(1));
     assertThat(Stream.generate(() -> spares.exchange(new Ticket(new CompletableFuture<>()), breakerd.State.HALF_OPEN)).limit(3))
         .extracting(ticket -> ticket.rejection().isPresent()).containsExactly(false, true, true);
   }

@@ -9,13 +9,18 @@ import breakerd.Outcome;
 import breakerd.Outcome.Result;
 import breakerd.RejectedException;
 import breakerd.Service;
+import breakerd.testing.StoppedClock;
+import breakerd.testing.VirtualClock;
 import io.github.resilience4j.circuitbreaker.CallNotPermittedException;
 import io.github.resilience4j.circuitbreaker.CircuitBreakerRegistry;
 import io.github.resilience4j.circuitbreaker.internal.InMemoryCircuitBreakerRegistry;
 import java.io.IOException;
+import java.time.Duration;
 import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.Executor;
 import java.util.stream.IntStream;
+import org.junit.jupiter.api.Tag;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.params.ParameterizedTest;
 import org.junit.jupiter.params.provider.ValueSource;
@@ -30,6 +35,7 @@ import org.springframework.http.client.ClientHttpRequestInterceptor;
 import reactor.core.publisher.Flux;
 import reactor.core.publisher.Mono;
 
+@Tag("system")
 class ConfigurationTest {
   private final FakeBreakerClient fake = new FakeBreakerClient();
   private final ApplicationContextRunner plain = new ApplicationContextRunner()
@@ -64,13 +70,18 @@ class ConfigurationTest {
 
   @ParameterizedTest
   @ValueSource(strings = {"server.tomcat.threads.max=12", "breakerd.workers=12"})
-  void workersAreReservedWhileResilience4jDecides(String size) {
+  @StoppedClock
+  void workersAreReservedWhileResilience4jDecides(String size) throws InterruptedException {
     var requestsEnd = new CompletableFuture<Void>();
     try (var shop = Shop.start(null, size, "breakerd.socket=/nonexistent/agent.sock", "breakerd.local-breaker.enabled=true")) {
       var pay = shop.getBean(CircuitBreakerRegistry.class).circuitBreaker("pay");
       IntStream.range(0, 20).forEach(call -> pay.executeRunnable(() -> {}));
       occupyWorkers(shop, 10, requestsEnd);
       IntStream.range(0, 9).forEach(call -> pay.acquirePermission());
+      // The first call beyond the share waits for the service's patience.
+      var waiting = shop.getBean(BreakerClient.class).service("pay").acquireForBlockedThread();
+      VirtualClock.advance(Duration.ofMillis(750));
+      assertThatThrownBy(waiting::join).hasCauseInstanceOf(RejectedException.class);
       assertThatThrownBy(pay::acquirePermission).isInstanceOf(CallNotPermittedException.class);
       assertThat(pay.tryAcquirePermission()).as("an asynchronous call").isEqualTo(size.startsWith("server"));
       assertThatThrownBy(shop.getBean(BreakerClient.class).service("pay")::acquire).hasMessageContaining("9 of 12 workers");
@@ -89,10 +100,15 @@ class ConfigurationTest {
   }
 
   /** The server's classes differ between Spring Boot 3 and 4. */
-  private static void occupyWorkers(Object shop, int workers, CompletableFuture<Void> until) {
+  private static void occupyWorkers(Object shop, int workers, CompletableFuture<Void> until) throws InterruptedException {
     Executor executor =
         (Executor) new BeanWrapperImpl(shop).getPropertyValue("webServer.tomcat.connector.protocolHandler.executor");
-    IntStream.range(0, workers).forEach(worker -> executor.execute(until::join));
+    CountDownLatch idle = new CountDownLatch(workers);
+    IntStream.range(0, workers).forEach(worker -> executor.execute(() -> {
+      idle.countDown();
+      until.join();
+    }));
+    idle.await();
   }
 
   @Test

@@ -9,6 +9,7 @@ import io.micrometer.observation.ObservationRegistry;
 import java.util.List;
 import org.junit.jupiter.api.AfterAll;
 import org.junit.jupiter.api.BeforeAll;
+import org.junit.jupiter.api.Tag;
 import org.junit.jupiter.api.Test;
 import org.springframework.cloud.client.circuitbreaker.CircuitBreakerFactory;
 import org.springframework.cloud.client.circuitbreaker.ReactiveCircuitBreakerFactory;
@@ -16,6 +17,7 @@ import org.springframework.context.ConfigurableApplicationContext;
 import reactor.core.publisher.Mono;
 
 /** Compares traces and meters with those of the same application without the bridge. */
+@Tag("system")
 class ObservationTest {
   private static final String NO_SERVER = "spring.main.web-application-type=none";
   private static ConfigurableApplicationContext plain;

@@ -1,5 +1,6 @@
 package breakerd.bridge;
 
+import static breakerd.testing.Conditions.DEADLINE;
 import static org.assertj.core.api.Assertions.assertThat;
 import static org.awaitility.Awaitility.await;
 
@@ -8,6 +9,7 @@ import breakerd.Outcome;
 import breakerd.Permit;
 import breakerd.RequestScope;
 import breakerd.Service;
+import breakerd.testing.VirtualClock;
 import io.github.resilience4j.circuitbreaker.CircuitBreaker;
 import io.github.resilience4j.circuitbreaker.CircuitBreaker.State;
 import io.github.resilience4j.circuitbreaker.CircuitBreakerRegistry;
@@ -31,6 +33,7 @@ import org.junit.jupiter.api.AfterAll;
 import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.BeforeAll;
 import org.junit.jupiter.api.BeforeEach;
+import org.junit.jupiter.api.Tag;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.io.TempDir;
 import org.junit.jupiter.params.ParameterizedTest;
@@ -45,6 +48,7 @@ import reactor.core.publisher.Mono;
 import reactor.core.scheduler.Schedulers;
 
 /** Runs against a real agent, while BlockHound records every blocking call that the library makes on an event loop. */
+@Tag("system")
 class RealAgentTest {
   private static final String REJECTED = "CallNotPermittedException";
   private static final Mono<String> OK = Mono.just("ok");
@@ -56,18 +60,18 @@ class RealAgentTest {
 
   @BeforeAll
   static void start(@TempDir Path directory) throws IOException {
-    Awaitility.setDefaultPollInterval(Duration.ofMillis(5));
-    Awaitility.setDefaultTimeout(Duration.ofSeconds(60));
+    Awaitility.setDefaultPollInterval(Duration.ofMillis(20));
+    Awaitility.setDefaultTimeout(DEADLINE);
     agent = new AgentProcess(directory, """
         services:
-          limited/*: {circuit_breaker: {max_concurrent: 1}}
+          limited/*: {circuit_breaker: {max_concurrent: 1, half_open: {permit_lease: 1h}}}
           listed: {circuit_breaker: {exceptions: [java.io.IOException, resilience4j]}}
           killed: {}
           scoped: {circuit_breaker: {failure_threshold: 1, recovery_timeout: 100ms, success_threshold: 20}}
           fan/*: {circuit_breaker: {failure_threshold: 1, recovery_timeout: 100ms, ramp: off}}
         """ + Arrays.stream(Style.values()).map(style -> "  " + style + ": {}\n").collect(Collectors.joining()));
     agent.start();
-    shop = Shop.start(null, "breakerd.socket=" + agent.socket, "breakerd.deadline=5s",
+    shop = Shop.start(null, "breakerd.socket=" + agent.socket, "breakerd.deadline=" + DEADLINE,
         "spring.application.name=shop", "breakerd.namespace=${spring.application.name}",
         "resilience4j.circuitbreaker.configs.fragile.sliding-window-size=2",
         // The bridge must ignore it.
@@ -195,7 +199,7 @@ class RealAgentTest {
       assertThat(style.call(shop, name, OK)).isEqualTo(REJECTED);
     }
     held.dispose();
-    await().atMost(Duration.ofSeconds(20)).until(() -> style.call(shop, name, OK).equals("ok"));
+    await().until(() -> style.call(shop, name, OK).equals("ok"));
   }
 
   @Test
@@ -225,7 +229,15 @@ class RealAgentTest {
       Flux<String> calls = Flux.just(Style.values()).skipUntil(Style.FUTURE::equals)
           .flatMap(style -> style.guard(shop, "frozen-" + style, OK));
       CompletableFuture<Permit> blocking = Mono.fromSupplier(control::acquire).subscribeOn(Schedulers.single()).toFuture();
-      assertThat(calls.collectList().block()).hasSize(6).containsOnly("ok");
+      await().until(() -> !BLOCKED.isEmpty());
+      CompletableFuture<List<String>> results = calls.collectList().toFuture();
+      // The loop reaches this task after all calls, although the client still waits for the agent.
+      Mono.fromSupplier(() -> "free").subscribeOn(Style.LOOP).block(DEADLINE);
+      await().until(() -> {
+        VirtualClock.advance(Duration.ofMillis(250));
+        return !client.isAgentAvailable();
+      });
+      assertThat(results.join()).hasSize(6).containsOnly("ok");
       blocking.join().report(Outcome.CANCELLED);
       assertThat(BLOCKED.removeIf(call -> !passesThrough(call, "breakerd.bridge.")))
           .as("BlockHound notices the blocking acquire").isTrue();

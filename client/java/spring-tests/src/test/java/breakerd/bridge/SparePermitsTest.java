@@ -3,9 +3,11 @@ package breakerd.bridge;
 import static org.assertj.core.api.Assertions.assertThat;
 
 import breakerd.State;
+import breakerd.testing.StoppedClock;
 import java.util.concurrent.CompletableFuture;
 import org.junit.jupiter.api.Test;
 
+@StoppedClock
 class SparePermitsTest {
   @Test
   void lateRejectionLimitsNoCallAfterAReset() {

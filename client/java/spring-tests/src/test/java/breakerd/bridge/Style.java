@@ -1,9 +1,10 @@
 package breakerd.bridge;
 
+import static breakerd.testing.Conditions.DEADLINE;
+
 import io.github.resilience4j.circuitbreaker.CircuitBreaker;
 import io.github.resilience4j.circuitbreaker.CircuitBreakerRegistry;
 import io.github.resilience4j.reactor.circuitbreaker.operator.CircuitBreakerOperator;
-import java.time.Duration;
 import org.springframework.cloud.circuitbreaker.resilience4j.ReactiveResilience4JCircuitBreakerFactory;
 import org.springframework.cloud.client.circuitbreaker.CircuitBreakerFactory;
 import org.springframework.cloud.client.circuitbreaker.ReactiveCircuitBreaker;
@@ -40,6 +41,6 @@ enum Style {
   /** Returns the result, or the class of the exception. */
   String call(ConfigurableApplicationContext shop, String name, Mono<String> call) {
     return guard(shop, name, call).onErrorResume(error -> Mono.just(error.getClass().getSimpleName()))
-        .block(Duration.ofSeconds(60));
+        .block(DEADLINE);
   }
 }
