@@ -355,11 +355,12 @@ abstract class AdapterContract {
 
   /** Waits patiently for the headers and the first bytes of a response, and lets the next read time out. */
   private static IOException timeOutAfter(int bytes, Caller caller, String url, Duration timeout) throws IOException {
-    try (Reply reply = caller.get(url)) {
-      assertEquals(bytes, reply.body().readNBytes(bytes).length);
-      caller.limitReads(timeout);
-      return assertThrows(InterruptedIOException.class, reply.body()::read);
+    Reply reply = caller.get(url);
+    for (int read = 0; read < bytes; read++) {
+      assertTrue(reply.body().read() >= 0);
     }
+    caller.limitReads(timeout);
+    return assertThrows(InterruptedIOException.class, reply::text);
   }
 
   /** Guards the following callers with an agent that weighs this pod's service. */

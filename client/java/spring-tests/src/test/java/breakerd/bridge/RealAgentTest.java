@@ -9,6 +9,7 @@ import breakerd.Outcome;
 import breakerd.Permit;
 import breakerd.RequestScope;
 import breakerd.Service;
+import breakerd.testing.StoppedClock;
 import breakerd.testing.VirtualClock;
 import io.github.resilience4j.circuitbreaker.CircuitBreaker;
 import io.github.resilience4j.circuitbreaker.CircuitBreaker.State;
@@ -69,7 +70,8 @@ class RealAgentTest {
           killed: {}
           scoped: {circuit_breaker: {failure_threshold: 1, recovery_timeout: 100ms, success_threshold: 20}}
           fan/*: {circuit_breaker: {failure_threshold: 1, recovery_timeout: 100ms, ramp: off}}
-        """ + Arrays.stream(Style.values()).map(style -> "  " + style + ": {}\n").collect(Collectors.joining()));
+        """ + Arrays.stream(Style.values())
+        .map("  recovering-%s: {circuit_breaker: {recovery_timeout: 200ms, ramp: off}}\n"::formatted).collect(Collectors.joining()));
     agent.start();
     shop = Shop.start(null, "breakerd.socket=" + agent.socket, "breakerd.deadline=" + DEADLINE,
         "spring.application.name=shop", "breakerd.namespace=${spring.application.name}",
@@ -123,14 +125,17 @@ class RealAgentTest {
     }
   }
 
-  @Test
-  void everyStyleTripsAndRecovers() {
-    for (Style style : Style.values()) {
-      await(style.name()).until(() -> style.call(shop, style.name(), DOWN).equals(REJECTED));
-      assertThat(breaker(style.name()).getState()).isIn(State.OPEN, State.HALF_OPEN);
-    }
-    await().untilAsserted(() -> assertThat(Style.values())
-        .allMatch(style -> style.call(shop, style.name(), OK).equals("ok") && breaker(style.name()).getState() == State.CLOSED));
+  @ParameterizedTest
+  @EnumSource
+  @StoppedClock
+  void tripsAndRecovers(Style style) {
+    String name = "recovering-" + style;
+    await().until(() -> style.call(shop, name, DOWN).equals(REJECTED));
+    assertThat(breaker(name).getState()).isIn(State.OPEN, State.HALF_OPEN);
+    await().until(() -> {
+      VirtualClock.advance(Duration.ofMillis(100));
+      return style.call(shop, name, OK).equals("ok") && breaker(name).getState() == State.CLOSED;
+    });
   }
 
   @ParameterizedTest
