@@ -71,7 +71,8 @@ class RealAgentTest {
           scoped: {circuit_breaker: {failure_threshold: 1, recovery_timeout: 100ms, success_threshold: 20}}
           fan/*: {circuit_breaker: {failure_threshold: 1, recovery_timeout: 100ms, ramp: off}}
         """ + Arrays.stream(Style.values())
-        .map("  recovering-%s: {circuit_breaker: {recovery_timeout: 200ms, ramp: off}}\n"::formatted).collect(Collectors.joining()));
+        .map("  recovering-%s: {circuit_breaker: {recovery_timeout: 200ms, ramp: off}}\n"::formatted)
+        .collect(Collectors.joining()));
     agent.start();
     shop = Shop.start(null, "breakerd.socket=" + agent.socket, "breakerd.deadline=" + DEADLINE,
         "spring.application.name=shop", "breakerd.namespace=${spring.application.name}",
