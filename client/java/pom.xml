@@ -37,7 +37,7 @@
     <released.dependencies/>
     <!-- The version that the last release's instructions name. It changes only after a release. -->
     <released.version>0.2.5</released.version>
-    <!-- The JUnit tags that select the kinds of tests. The profiles logic, system and measurement each select one kind. -->
+    <!-- The JUnit tags that select the kinds of tests. A test of logic has no tag, so none() selects those. -->
     <test.kinds>!measurement</test.kinds>
     <!-- The tests are too short to repay the optimizing compiler and a concurrent collector. -->
     <test.jvm>-XX:TieredStopAtLevel=1 -XX:+UseSerialGC -javaagent:../test-support/target/breakerd-test-support.jar</test.jvm>
@@ -213,24 +213,6 @@
       <id>strict</id>
       <properties>
         <maven.compiler.failOnWarning>true</maven.compiler.failOnWarning>
-      </properties>
-    </profile>
-    <profile>
-      <id>logic</id>
-      <properties>
-        <test.kinds>none()</test.kinds>
-      </properties>
-    </profile>
-    <profile>
-      <id>system</id>
-      <properties>
-        <test.kinds>system</test.kinds>
-      </properties>
-    </profile>
-    <profile>
-      <id>measurement</id>
-      <properties>
-        <test.kinds>measurement</test.kinds>
       </properties>
     </profile>
     <profile>

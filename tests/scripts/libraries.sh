@@ -87,8 +87,10 @@ test_spring() {
   step maven --file client/java/balancer-tests "-Dbreakerd.programs=$target/debug" test "$@"
 }
 
+# A test of logic has no tag.
 check_java() {
-  local selected=("${arguments[@]}")
+  local selected
+  selected=("-Dtest.kinds=$(IFS='|' && echo "${kinds[*]/logic/none()}")" "${arguments[@]}")
   use_java
   build_java_library "${selected[@]}"
   touch "$BREAKERD_RUN/finished-build_java_library"
