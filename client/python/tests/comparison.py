@@ -19,9 +19,12 @@ import breakerd
 from breakerd.link import session
 from breakerd.testing import RESULTS
 
+from .silence import fall_silent
 from .stage import PATIENCE, Stage, wait_for
+from .windows import HOUR
 
 BODY = b"one\ntwo\nthree\n"
+BRIEF = 0.1  # Seconds. A timeout that is meant to expire.
 # The name of a case, its function, and the results that the agent must receive.
 Table = dict[str, tuple[Callable[..., Any], str]]
 
@@ -59,6 +62,7 @@ class Handler(BaseHTTPRequestHandler):
         self.server.seen.append(request.replace(self.headers.get_boundary("\0"), "boundary"))
         path = self.path[1:]
         if path == "hang":
+            fall_silent(self.connection)
             self.rfile.read()
             return
         if path == "reset":
@@ -77,11 +81,29 @@ class Handler(BaseHTTPRequestHandler):
         self.end_headers()
         self.wfile.write(b"" if self.command == "HEAD" else body)
         self.close_connection |= "broken" in path
+        if path in ("stall", "pause"):
+            self.wfile.flush()
+            fall_silent(self.connection)
         if path == "pause":
-            time.sleep(1.3)
+            time.sleep(3 * BRIEF)
             self.wfile.write(b"!")
 
     do_GET = do_HEAD = do_POST = do_PUT = do_PATCH = do_DELETE = do_OPTIONS = answer
+
+
+class BufferedHandler(Handler):
+    """Sends a body with its headers. aiohttp keeps a redirect's connection only if the body has arrived."""
+
+    wbufsize = -1
+
+    def handle_expect_100(self):
+        super().handle_expect_100()
+        self.wfile.flush()
+        return True
+
+    def do_CONNECT(self):
+        self.path = "/502"
+        self.answer()
 
 
 def broken_source() -> Iterator[bytes]:
@@ -133,6 +155,7 @@ class Comparison(Stage):
     """The agent's breakers stay closed."""
 
     def setUp(self) -> None:
+        self.enterContext(mock.patch("breakerd_requests.watching.IDLE", HOUR))
         self.server = Server()
         threading.Thread(target=self.server.serve_forever, args=(0.01,), daemon=True).start()
         self.addCleanup(self.server.server_close)
@@ -140,20 +163,19 @@ class Comparison(Stage):
         # Each case collects its garbage, which is slow with all modules in it.
         gc.collect()
         gc.freeze()
-        self.addCleanup(gc.unfreeze)
 
     def compare(self, table: Table, run: Callable[[Any, breakerd.Client | None], Any], policy: str = "") -> None:
         """`run` runs a case with a client, or unguarded. Guarded calls must name the service `web`."""
         agent = self.agent(f"failure_threshold: 1000, {policy}")
         client = self.client(agent)
         self.by_page(client.service("web"))
-        wait_for("a flush", client.flush)
+        self.flush(client)
         for name, (case, expected) in table.items():
             with self.subTest(name):
                 plain = self.observe(run, case, None)
                 with reported_results() as results:
                     guarded = self.observe(run, case, client)
-                    wait_for("a flush", client.flush)
+                    self.flush(client)
                 self.assertEqual(guarded, plain)
                 self.assertEqual(" ".join(results), expected, plain)
         self.assertEqual(agent.service("web")["in_flight"], 0)

@@ -38,7 +38,7 @@ class WithPostgres(FlaskStage):
         self.check_workers_run_out(ORDER, self.locked_table)
 
     def test_orders_return_after_a_restart(self) -> None:
-        self.start_shop(self.url)
+        self.start_shop(self.url, is_patient=False)
         with self.visitors(ORDER) as answers:
             restart_postgres()
             self.check_recovery(answers)

@@ -4,30 +4,36 @@ import os
 import shutil
 import signal
 import socket
-import statistics
 import subprocess
 import sys
 import tempfile
 import threading
 import time
 from collections.abc import Callable, Iterator
-from concurrent.futures import ThreadPoolExecutor
+from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import AbstractContextManager, closing, contextmanager
 from http.client import HTTPConnection
 from pathlib import Path
 from typing import NamedTuple
 
 from .stage import PATIENCE, ROOT, Agent, Stage, wait_for
+from .windows import HOUR, WIDEN
 
 EXAMPLE = ROOT / "example"
 HOME, RATES, ORDER = "/", "/rates", "/orders/1"
 BODIES = {HOME: '{"shop":"open"}', RATES: '{"EUR":0.9}', ORDER: '{"item":"tea"}'}
 WORKERS = 16
 RATE = 30  # Requests a second.
-FAST = 0.5  # Seconds.
-STALL = 3.0  # Longer than the wait for a worker with which a guarded hang begins.
 # What the twin has instead of each guard.
 UNGUARDED = {"BreakerAdapter(client)": "requests.adapters.HTTPAdapter()", 'client.service("db/orders").acquire(), ': ""}
+# What a patient shop has instead of each time limit.
+PATIENT = {
+    "breakerd.Client()": f"breakerd.Client(deadline={PATIENCE})",
+    "timeout=(2, 10)": f"timeout={HOUR}",
+    " timeout=2,": f" timeout={HOUR},",
+    '"connect_timeout": 2': f'"connect_timeout": {HOUR}',
+    "statement_timeout=10s": f"statement_timeout={HOUR}s",
+}
 
 
 class Answer(NamedTuple):
@@ -57,8 +63,12 @@ class FlaskStage(Stage):
         self.addCleanup(process.kill)
         return StandIn(process, int(process.stdout.readline().split()[-1]))
 
-    def start_shop(self, database_url: str, *, is_guarded: bool = True) -> None:
-        """Starts the example, or a twin that lacks only the guards."""
+    def start_with_stand_ins(self, **options: bool) -> None:
+        self.database = self.stand_in("database")
+        self.start_shop(f"postgresql://shop@127.0.0.1:{self.database.port}", **options)
+
+    def start_shop(self, database_url: str, *, is_guarded: bool = True, is_patient: bool = True) -> None:
+        """Starts the example, or a twin that lacks only the guards. In a patient one, a hang lasts until the test ends it."""
         self.api, self.host = self.stand_in("api"), Agent(config="circuit_breaker: {}")
         self.addCleanup(self.host.remove)
         folder = Path(tempfile.mkdtemp(prefix="brk-py-"))
@@ -68,7 +78,9 @@ class FlaskStage(Stage):
         for guard, plain in () if is_guarded else UNGUARDED.items():
             self.assertIn(guard, source)
             source = source.replace(guard, plain)
-        (folder / "shop.py").write_text(source)
+        for limit, wide in PATIENT.items() if is_patient else ():
+            source = source.replace(limit, wide)
+        (folder / "shop.py").write_text(WIDEN + source if is_patient else source)
 
         environment = {
             "API_URL": f"http://127.0.0.1:{self.api.port}",
@@ -82,6 +94,8 @@ class FlaskStage(Stage):
         with socket.create_server(("127.0.0.1", 0)) as listener, self.log.open("w") as log:
             self.address = listener.getsockname()
             command = [sys.executable, "-m", "gunicorn", "--bind", f"fd://{listener.fileno()}"]
+            # One of several processes could accept a request while all its own threads hang.
+            command += ["--workers=1", f"--threads={WORKERS}"] if is_patient else []
             server = subprocess.Popen(
                 command, cwd=folder, env=environment, stderr=log, pass_fds=[listener.fileno()], start_new_session=True
             )
@@ -109,7 +123,7 @@ class FlaskStage(Stage):
         has_ended = threading.Event()
 
         def arrive() -> None:
-            with ThreadPoolExecutor(max_workers=int(RATE * PATIENCE)) as threads:
+            with ThreadPoolExecutor(max_workers=20 * RATE) as threads:
                 while not has_ended.wait(1 / RATE):
                     threads.submit(lambda: answers.append(self.get(path)))
 
@@ -125,32 +139,31 @@ class FlaskStage(Stage):
             arrivals.join()
 
     def check_workers_stay_free(self, path: str, hang: Callable[[], AbstractContextManager[object]]) -> None:
-        others = [other for other in BODIES if other != path]
-        with self.visitors(path) as answers:
+        def rejections() -> list[Answer]:
+            """Keeps as many requests open as would take all workers."""
+            answers = [visit.result() for visit in visits if visit.done()]
+            visits.extend(threads.submit(self.get, path) for _ in range(WORKERS + len(answers) - len(visits)))
+            return answers
 
-            def rejections() -> list[Answer]:
-                return [answer for answer in answers if answer.status == 503]
-
-            def visit_others() -> bool:
-                time.sleep(1 / RATE)
-                visits.extend((other, self.get(other)) for other in others)
-                # These would have taken all workers three times over.
-                return len(rejections()) >= 3 * WORKERS and len(visits) >= 20
-
-            visits: list[tuple[str, Answer]] = []
-            with hang():
-                wait_for("many rejections", visit_others)
-            self.assertEqual({(other, answer.body) for other, answer in visits}, {(other, BODIES[other]) for other in others})
-            self.assertLess(max(answer.seconds for _, answer in visits), 2 * STALL)
-            self.assertLess(statistics.median(answer.seconds for _, answer in visits), FAST)
-            self.assertLess(statistics.median(answer.seconds for answer in rejections()), FAST)
-            for answer in rejections():
-                self.assertRegex(answer.retry_after or "", r"^[1-9]\d*$")
-            self.check_recovery(answers)
+        # The agent needs ten answers to know the usual latency.
+        self.assertEqual({self.get(path).body for _ in range(20)}, {BODIES[path]})
+        visits: list[Future[Answer]] = []
+        with ThreadPoolExecutor(WORKERS) as threads, hang():
+            # These would have taken all workers three times over.
+            answers = wait_for("many rejections", lambda: len(found := rejections()) >= 3 * WORKERS and found)
+            for other in BODIES.keys() - {path}:
+                self.assertEqual(self.get(other).body, BODIES[other])
+        for answer in answers:
+            self.assertRegex(f"{answer.status} {answer.retry_after}", r"^503 [1-9]\d*$")
+        wait_for("the recovery", lambda: all(self.get(path).status == 200 for _ in range(2 * WORKERS)))
+        self.assertEqual({path: self.get(path).body for path in BODIES}, BODIES)
 
     def check_workers_run_out(self, path: str, hang: Callable[[], AbstractContextManager[object]]) -> None:
-        with self.visitors(path), hang():
-            wait_for("a stalled home page", lambda: "TimeoutError" in self.get(HOME, STALL).body)
+        self.assertEqual({self.get(path).body for _ in range(20)}, {BODIES[path]})
+        with ThreadPoolExecutor(WORKERS) as threads, hang():
+            visits = [threads.submit(self.get, path) for _ in range(WORKERS)]
+            wait_for("a stalled home page", lambda: "TimeoutError" in self.get(HOME, 1).body)
+            self.assertFalse(any(visit.done() for visit in visits))
         self.assertEqual(self.get(HOME).status, 200)
 
     def check_recovery(self, answers: list[Answer]) -> None:

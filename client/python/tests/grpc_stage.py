@@ -16,12 +16,13 @@ STOCK = "shop.Stock"
 
 
 class Stock:
-    """Has a method for each kind of call. A request's words are `reply`, `hang`, or the name of a status."""
+    """Has a method for each kind of call. A request's words are `reply`, `hang`, `hold`, or the name of a status."""
 
     def __init__(self, address: str = "127.0.0.1:0") -> None:
         self.requests: list[bytes] = []
         self.has_ended = threading.Event()
         self.is_down = False
+        self.releases = threading.Semaphore(0)  # Each ends one `hold`.
         behaviors = (
             lambda request, context: b"".join(self._act([request], context)),
             lambda request, context: self._act([request], context),
@@ -44,6 +45,8 @@ class Stock:
                     yield b"tea"
                 elif word == "hang":
                     has_ended.wait(2 * PATIENCE)
+                elif word == "hold":
+                    self.releases.acquire(timeout=2 * PATIENCE)
                 else:
                     context.abort(grpc.StatusCode[word], "as requested")
 

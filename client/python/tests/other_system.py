@@ -1,4 +1,4 @@
-"""Uses the library as a program on Windows or macOS would. `test_other_systems.py` runs it.
+"""Uses the library as a program on Windows or macOS would. `system/test_other_systems.py` runs it.
 
     python3 -m tests.other_system win32|darwin [unittest's arguments]
 
@@ -9,6 +9,7 @@ are imported before that, because they would look for the system's native module
 import asyncio
 import builtins
 import importlib
+import itertools
 import mmap
 import os
 import pkgutil
@@ -25,6 +26,7 @@ from concurrent.futures import ThreadPoolExecutor
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from types import ModuleType
 from typing import Any
+from unittest import mock
 
 import aiohttp
 import grpc
@@ -166,13 +168,15 @@ class Program(unittest.TestCase):
             client.close()
 
     def test_the_local_breaker_opens_and_recovers(self) -> None:
+        clock = self.enterContext(mock.patch("breakerd.local.monotonic", return_value=0))
         client = breakerd.Client(local_breaker=breakerd.LocalBreaker(failures=2, wait=1))
         for _ in range(2):
             self.assertRaises(ConnectionRefusedError, client.service("pay").guard(fail))
         with self.assertRaises(breakerd.Rejected) as caught:
             client.service("pay").guard(abs)(-1)
         self.assertEqual(caught.exception.code, "local_breaker")
-        self.assertEqual(client.service("pay", wait=20).guard(abs)(-1), 1)
+        clock.side_effect = itertools.count(step=0.25)
+        self.assertEqual(client.service("pay", wait=60).guard(abs)(-1), 1)
 
     def test_the_test_double_records_and_rejects(self) -> None:
         fake = FakeClient()

@@ -26,9 +26,12 @@ from breakerd.testing import FakeClient
 from breakerd_httpx import guard
 from breakerd_requests import BreakerAdapter
 
+from .silence import fall_silent
 from .stage import PATIENCE, Stage
+from .windows import HOUR
 
 IPS = A, B, C = "127.0.0.2", "127.0.0.3", "127.0.0.4"
+HELD = "hang", "stall"
 
 
 @functools.cache
@@ -66,7 +69,8 @@ class Pods:
             threading.Thread(target=self.accept, args=(listener, ip), daemon=True).start()
 
     def close(self):
-        for listener in self.listeners:
+        # The first address goes last, because another process may then get its port, and need it on the others.
+        for listener in reversed(self.listeners):
             listener.shutdown(socket.SHUT_RDWR)
             listener.close()
 
@@ -93,6 +97,7 @@ class Pods:
             line.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             while ip in self.frozen and line.recv(4096):
                 self.stalled.append(ip)
+                fall_silent(line)
             if line.recv(1, socket.MSG_PEEK) == b"\x16":
                 line = self.tls.wrap_socket(line, server_side=True)
                 seen |= {"sni": line.sni, "peer": line.getpeercert()["subject"], "alpn": line.selected_alpn_protocol()}
@@ -107,6 +112,8 @@ class Pods:
         with line.makefile() as file:
             while head := list(itertools.takewhile(str.strip, file)):
                 self.respond(head[0].split()[1], {**seen, "head": head}, begin, line.sendall)
+                if head[0].split()[1].endswith(HELD):
+                    fall_silent(line)
 
     def serve_http2(self, line, seen):
         def begin(stream, status, headers):
@@ -122,18 +129,21 @@ class Pods:
         state.initiate_connection()
         while received := line.recv(65536):
             with lock:
+                path = ""
                 for event in state.receive_data(received):
                     if isinstance(event, h2.events.RequestReceived):
                         steps = (functools.partial(step, event.stream_id) for step in (begin, finish))
-                        self.respond(dict(event.headers)[":path"], {**seen, "head": event.headers}, *steps)
+                        self.respond(path := dict(event.headers)[":path"], {**seen, "head": event.headers}, *steps)
                 line.sendall(state.data_to_send())
+                if path.endswith(HELD):
+                    fall_silent(line)
 
     def respond(self, path, seen, begin, finish):
         word, body = path.rpartition("/")[2], json.dumps(seen).encode()
         status = "500" if seen["ip"] in self.sick else word if word.isdigit() else "200"
         if word != "hang":
             begin(status, [("content-length", str(len(body))), ("location", "/200"), ("set-cookie", "a=b")])
-        if word in ("hang", "stall"):
+        if word in HELD:
             self.held.append(lambda: finish(body))
         else:
             finish(body)
@@ -149,6 +159,10 @@ class PodStage(Stage):
         self.name = f"api.test:{self.pods.port}"
         self.addCleanup(self.pods.close)
         self.patch(socket, getaddrinfo=self.pods.resolve)
+        self.patch("breakerd_requests.watching", IDLE=HOUR)
+        self.patch("breakerd_httpx.lanes", TIMEOUT=PATIENCE)
+        self.patch("breakerd.balance.dialing", BUSY_WAIT=PATIENCE, HANDSHAKE_MAX=PATIENCE)
+        self.fail_over_after(PATIENCE)
         if self.is_async:
             self.loop = asyncio.new_event_loop()
             thread = threading.Thread(target=self.loop.run_forever, daemon=True)
@@ -161,6 +175,10 @@ class PodStage(Stage):
         patch = mock.patch.multiple(target, **values)
         patch.start()
         self.addCleanup(patch.stop)
+
+    def fail_over_after(self, seconds):
+        self.patch("breakerd.balance.dialing", SLICE_MAX=seconds)
+        self.patch("breakerd_httpx.async_dialer", STAGGER=seconds)
 
     def caller(self, client=None, *, balance=True, repeatable=False, proxy=None, limit=20, **options):
         if self.library is requests:
@@ -177,7 +195,7 @@ class PodStage(Stage):
             options |= {"limits": self.library.Limits(max_connections=limit, keepalive_expiry=None), "proxy": proxy}
             options |= {"verify": tls_context(ssl.PROTOCOL_TLS_CLIENT), "http2": self.is_http2}
             http = guard(
-                kind(trust_env=False, follow_redirects=True, **options),
+                kind(timeout=PATIENCE, trust_env=False, follow_redirects=True, **options),
                 client or self.fake,
                 balance=balance,
                 repeatable=repeatable,

@@ -251,7 +251,9 @@ class Answers(unittest.TestCase):
     @mock.patch("breakerd.call.reading.STALL_MIN_US", 1)
     def test_a_caller_who_gives_up_is_told_with_the_time_he_waited(self) -> None:
         async def hang() -> None:
-            await asyncio.sleep(60)
+            clock.return_value += 20_000_000
+            limits[-1].reschedule(0)
+            await asyncio.Event().wait()
 
         async def pieces_that_hang() -> AsyncIterator[int]:
             yield 1
@@ -267,12 +269,16 @@ class Answers(unittest.TestCase):
 
         async def give_up() -> None:
             for call in (self.service.guard(hang), self.service.guard(lambda: hang()), in_context, read):
+                clock.return_value = 1
                 with self.assertRaises(TimeoutError):
-                    await asyncio.wait_for(call(), 0.02)
+                    async with asyncio.timeout(None) as limit:
+                        limits.append(limit)
+                        await call()
 
-        asyncio.run(give_up())
-        self.assertEqual([outcome for outcome, *_ in self.told], [ABANDONED] * 4)
-        self.assertTrue(all(took_us and took_us > 10_000 for _, took_us, *_ in self.told), self.told)
+        clock, limits = mock.Mock(), []
+        with mock.patch("breakerd.permit.monotonic_ns", clock), mock.patch("breakerd.call.reading.monotonic_ns", clock):
+            asyncio.run(give_up())
+        self.assertEqual([call[:2] for call in self.told], [(ABANDONED, 20_000)] * 4)
 
     def test_an_answer_with_a_status_counts_as_that_says(self) -> None:
         for field in ("status_code", "status"):

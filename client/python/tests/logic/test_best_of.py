@@ -1,13 +1,18 @@
 """`BestOf` learns to call the function that succeeds first."""
 
 import asyncio
+import itertools
 import unittest
+from unittest import mock
 
 import breakerd
 
 
 class Best(unittest.TestCase):
     """Functions with different success rates."""
+
+    def setUp(self) -> None:
+        self.enterContext(mock.patch("breakerd.best_of.monotonic", itertools.count(step=1e-5).__next__))
 
     def test_healthy_function_is_preferred_also_after_recovery(self) -> None:
         calls = {"a": 0, "b": 0}

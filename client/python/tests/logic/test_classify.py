@@ -12,7 +12,7 @@ import breakerd
 from breakerd.base import mistakes
 from breakerd.testing import FakeClient
 
-from ..stage import Stage, wait_for
+from ..stage import Stage
 from .test_outcome_table import error_of
 from .test_outcomes import named
 
@@ -47,16 +47,6 @@ class Classify(Stage):
                     call(ending)
         failures = [("failure", kind) for kind in ("gone", "value_error", "sold_out")]
         self.assertEqual(self.fake.outcomes("shop"), [("ignored", None), *failures, ("success", None)] * 2)
-
-    def test_it_sees_plain_answers_that_the_page_allows(self):
-        agent = self.agent()
-        client = self.client(agent)
-        shop = client.service("shop")
-        self.by_page(shop)
-        for _ in range(2):
-            shop.guard(end_with, classify=classify)({"error": "sold out"})
-        wait_for("a flush", client.flush)
-        self.assertEqual(agent.service("shop")["window"]["failed"], 2)
 
     def test_fallbacks_follow_it(self):
         self.fake.cache_responses("shop", 60)

@@ -1,7 +1,6 @@
 """No open stream and no returned object holds the permit of a recovering service."""
 
 import asyncio
-import threading
 import unittest
 from collections.abc import AsyncIterator, Generator, Iterator
 from contextlib import contextmanager
@@ -9,11 +8,11 @@ from typing import Any
 from unittest import mock
 
 import breakerd
-from breakerd.base.timer import timer
+from breakerd.base.timer import STREAM_WAIT
 from breakerd.outcome.outcomes import CANCELLED, FAILURE, SUCCESS, TIMEOUT, of_error
 from breakerd.permit import Call
 
-from ..stage import PATIENCE
+from ..windows import HeldTimer
 
 
 class Connection:
@@ -31,21 +30,21 @@ def events(error: type[Exception] = ConnectionResetError) -> Iterator[int]:
     raise error
 
 
-def pass_the_wait() -> None:
-    """Returns once the timer has run everything that was scheduled so far."""
-    done = threading.Event()
-    timer.schedule(done.set)
-    assert done.wait(PATIENCE)
-
-
 class HeldProbes(unittest.TestCase):
     def setUp(self) -> None:
+        self.now, self.timer = 10**9, self.enterContext(mock.patch("breakerd.permit.timer", HeldTimer()))
+        for module in ("permit", "service", "call.reading"):
+            self.enterContext(mock.patch(f"breakerd.{module}.monotonic_ns", lambda: self.now))
         self.calls: list[Call] = []
         self.is_recovering = True
         self.service = breakerd.Client("/nowhere").service("payments")
         patch = mock.patch.object(self.service._client, "ask", self.grant)
         patch.start()
         self.addCleanup(patch.stop)
+
+    def pass_the_wait(self) -> None:
+        self.now += int(STREAM_WAIT * 1e9)
+        self.timer.expire()
 
     def grant(self, service: breakerd.Service, _pick: int) -> breakerd.Permit:
         return breakerd.Permit(self.calls.append, 1, target=service, is_tracked=True, is_recovering=self.is_recovering)
@@ -71,7 +70,8 @@ class HeldProbes(unittest.TestCase):
             unused = [self.service.call(make) for make in (events, contextmanager(events), Connection)]
             coroutine = self.service.call(lambda: asyncio.sleep(0))
             reader = asyncio.ensure_future(anext(self.service.call(quiet)))
-            await asyncio.to_thread(pass_the_wait)
+            await asyncio.sleep(0)
+            self.pass_the_wait()
             self.assertEqual(self.outcomes(), [CANCELLED] * (len(unused) + 2))
             reader.cancel()
             await coroutine
@@ -85,12 +85,13 @@ class HeldProbes(unittest.TestCase):
         nested = self.service.call(self.service.call, events)
         next(nested)
         with self.assertRaises(ConnectionResetError), self.service.call(contextmanager(events)):
-            pass_the_wait()
+            self.pass_the_wait()
         self.assertEqual(self.outcomes(), [SUCCESS] * 3)
 
     def test_an_awaited_call_keeps_its_probe(self) -> None:
         async def hang() -> None:
-            await asyncio.to_thread(pass_the_wait)
+            await asyncio.sleep(0)
+            self.pass_the_wait()
             raise TimeoutError
 
         self.assertRaises(TimeoutError, asyncio.run, self.service.call(lambda: hang()))
@@ -101,7 +102,7 @@ class HeldProbes(unittest.TestCase):
             self.is_recovering = is_recovering
             stream = self.service.call(events, error)
             next(stream)
-            pass_the_wait()
+            self.pass_the_wait()
             self.assertRaises(error, next, stream)
             # An adapter does not keep its services.
             self.service = breakerd.Service(self.service._client, "payments")
@@ -110,7 +111,7 @@ class HeldProbes(unittest.TestCase):
     def test_a_generator_that_used_to_be_prompt_keeps_its_probe(self) -> None:
         def pages(hangs: bool) -> Iterator[int]:
             if hangs:
-                pass_the_wait()
+                self.pass_the_wait()
                 raise TimeoutError
             yield 1
 
@@ -123,7 +124,7 @@ class HeldProbes(unittest.TestCase):
             self.service.streams_hang = True
         stream = self.service.call(events)
         next(stream)
-        pass_the_wait()
+        self.pass_the_wait()
         self.assertEqual(self.outcomes(), [SUCCESS])
 
     def test_a_rejection_that_cancels_its_siblings_is_no_call(self) -> None:

@@ -2,7 +2,6 @@
 
 import concurrent.futures
 import errno
-import functools
 import os
 import socket
 import subprocess
@@ -200,23 +199,6 @@ class Outcomes(unittest.TestCase):
                 raised(named("NotFound", status_code=404), refused): (FAILURE, "not_found", SERVICE),
             }
         )
-
-    def test_the_rejection_of_an_optional_service_hides_no_failure(self) -> None:
-        def optional() -> None:
-            raise breakerd.Rejected("cache", "open", "", "own", None)
-
-        line, other = socket.socketpair()
-        line.settimeout(0.001)
-        hang = functools.partial(line.recv, 1)
-        calls: list[Call] = []
-        with line, other:
-            for first, second in ((optional, hang), (hang, optional), ({}.popitem, optional)):
-                with suppress(Exception), breakerd.Permit(calls.append):
-                    try:
-                        first()
-                    except Exception:
-                        second()
-        self.assertEqual([call[0] for call in calls], [TIMEOUT, TIMEOUT, CANCELLED])
 
     def test_statuses_of_grpc_count_as_in_other_languages(self) -> None:
         import grpc

@@ -16,13 +16,14 @@ import requests
 import tenacity
 
 import breakerd
+from breakerd.http import redirects
 from breakerd.outcome.outcomes import HOST, of_error
 from breakerd.testing import FakeClient
 from breakerd_httpx import AsyncBreakerTransport, BreakerTransport, guard
 from breakerd_requests import BreakerAdapter
 
 from ..comparison import copied
-from ..stage import Stage, wait_for
+from ..stage import PATIENCE, Stage, wait_for
 
 SUCCESS, FAILURE = ("success", None), ("failure", "http_500")
 
@@ -56,7 +57,7 @@ def by_requests(client: breakerd.Client, url: str, follow: bool = True) -> Any:
 
 def by_httpx(library: Any) -> Way:
     def get(client: breakerd.Client, url: str, follow: bool = True) -> Any:
-        with guard(library.Client(trust_env=False, verify=False), client) as http:
+        with guard(library.Client(timeout=PATIENCE, trust_env=False, verify=False), client) as http:
             return http.get(url, follow_redirects=follow)
 
     return Way(get, library.ConnectError)
@@ -64,7 +65,7 @@ def by_httpx(library: Any) -> Way:
 
 def by_async_httpx(library: Any) -> Way:
     async def get(client: breakerd.Client, url: str, follow: bool = True) -> Any:
-        async with guard(library.AsyncClient(trust_env=False, verify=False), client) as http:
+        async with guard(library.AsyncClient(timeout=PATIENCE, trust_env=False, verify=False), client) as http:
             return await http.get(url, follow_redirects=follow)
 
     return Way(lambda *args: asyncio.run(get(*args)), library.ConnectError)
@@ -167,11 +168,12 @@ class Adapters(Stage):
 
     def test_a_redirect_counts_if_the_client_raises_an_error_instead(self) -> None:
         client, hooks = FakeClient(), {"response": [httpx.Response.raise_for_status]}
-        with guard(httpx.Client(trust_env=False, verify=False, event_hooks=hooks), client) as http:
+        with guard(httpx.Client(timeout=PATIENCE, trust_env=False, verify=False, event_hooks=hooks), client) as http:
             for path in ("to/200", "500"):
                 with suppress(httpx.HTTPStatusError):
                     http.get(f"{self.url}/{path}")
-        wait_for("both outcomes", lambda: sorted(client.outcomes(self.host)) == [FAILURE, SUCCESS])
+        redirects.timer.expire()
+        self.assertCountEqual(client.outcomes(self.host), [FAILURE, SUCCESS])
 
     @for_each_way
     def test_a_failed_lookup_is_a_fault_of_this_host(self, way: Way) -> None:
@@ -182,11 +184,14 @@ class Adapters(Stage):
 
     def test_a_transport_serves_either_library(self) -> None:
         async def get_async(library: Any) -> int:
-            async with library.AsyncClient(transport=AsyncBreakerTransport(client)) as http:
+            async with library.AsyncClient(timeout=PATIENCE, transport=AsyncBreakerTransport(client)) as http:
                 return (await http.get(f"{self.url}/500")).status_code
 
         client = FakeClient()
-        with mock.patch.dict("os.environ", {"no_proxy": "*"}), httpx2.Client(transport=BreakerTransport(client)) as http:
+        with (
+            mock.patch.dict("os.environ", {"no_proxy": "*"}),
+            httpx2.Client(timeout=PATIENCE, transport=BreakerTransport(client)) as http,
+        ):
             self.assertEqual((http.get(f"{self.url}/200").text, asyncio.run(get_async(httpx2))), ("ok", 500))
         self.assertEqual(client.outcomes(self.host), [SUCCESS, FAILURE])
 

@@ -6,19 +6,23 @@ import io
 import pickle
 import socket
 import ssl
+import time
 import unittest
 from unittest import mock
 
 import aiohttp
 
 import breakerd
+from breakerd.call import downloads
 from breakerd.choose.weights import Subscription
 from breakerd.outcome.results import SUCCESS
 from breakerd.testing import FakeClient
 from breakerd_aiohttp import BreakerConnector, BreakerMiddleware
 
 from ..pods import IPS, A, B, C, Pods, tls_context
+from ..silence import fall_silent, timeouts_await_silence
 from ..stage import PATIENCE, Stage
+from ..windows import HOUR
 from .test_address_tests import weights_for
 
 REFUSING = "127.0.0.5"
@@ -32,6 +36,9 @@ class AiohttpStage(Stage, unittest.IsolatedAsyncioTestCase):
         self.addCleanup(self.pods.close)
         self.patch(mock.patch.object(socket, "getaddrinfo", self.pods.resolve))
 
+    async def asyncSetUp(self):
+        asyncio.get_running_loop().set_debug(False)
+
     def patch(self, patch):
         self.addCleanup(patch.stop)
         return patch.start()
@@ -40,7 +47,7 @@ class AiohttpStage(Stage, unittest.IsolatedAsyncioTestCase):
         options |= {"ssl": tls_context(ssl.PROTOCOL_TLS_CLIENT), "resolver": aiohttp.ThreadedResolver()}
         http = aiohttp.ClientSession(
             f"https://{self.name}",
-            connector=BreakerConnector(balance=balance, **options),
+            connector=BreakerConnector(balance=balance, happy_eyeballs_delay=PATIENCE, **options),
             middlewares=[BreakerMiddleware(client or self.fake)],
             timeout=aiohttp.ClientTimeout(PATIENCE),
             trust_env=trust_env,
@@ -105,15 +112,16 @@ class Guarding(AiohttpStage):
         self.assertEqual((self.results(), response.status), (["success"], 200))
 
     async def test_leaving_a_body_counts_as_a_hang_only_if_it_has_stalled(self):
-        for seconds in (0, 1):
-            async with self.caller().get("stall"):
-                await asyncio.sleep(seconds)
+        for stall_us in (HOUR * 10**6, 1):
+            with mock.patch("breakerd.call.reading.STALL_MIN_US", stall_us):
+                async with self.caller().get("stall"):
+                    await asyncio.sleep(2 * downloads.POLL)
         self.assertEqual(self.results(), ["success", "abandoned"])
 
     async def test_the_policys_timeout_interrupts_a_request(self):
         client = self.client(agent := self.agent("timeout: 200ms"))
         self.by_page(client.service(self.name))
-        with self.assertRaises(TimeoutError):
+        with self.assertRaises(TimeoutError), timeouts_await_silence():
             await self.get(self.caller(client), "hang", timeout=aiohttp.ClientTimeout(None))
         await self.until(lambda: agent.service(self.name)["window"]["failed"] == 1)
 
@@ -138,6 +146,7 @@ class Guarding(AiohttpStage):
 class Queue(AiohttpStage):
     async def occupied(self):
         """Returns a session whose only connection is busy, and the task that uses it."""
+        self.enterContext(timeouts_await_silence())
         http = self.caller(balance=False, limit=1)
         task = asyncio.ensure_future(self.get(http, "hang"))
         self.addCleanup(task.cancel)
@@ -153,14 +162,18 @@ class Queue(AiohttpStage):
 
     async def test_the_wait_is_no_latency_and_excuses_a_timeout(self):
         record = self.patch(mock.patch.object(self.fake, "_record", wraps=self.fake._record))
+        skipped = 0
+        for module in ("permit", "http.exchange"):
+            self.patch(mock.patch(f"breakerd.{module}.monotonic_ns", lambda: time.monotonic_ns() + skipped))
         http, first = await self.occupied()
-        queued = asyncio.ensure_future(self.get(http, "hang", timeout=aiohttp.ClientTimeout(1.5)))
-        await asyncio.sleep(1)
+        queued = asyncio.ensure_future(self.get(http, "hang", timeout=aiohttp.ClientTimeout(0.3)))
+        await self.until(lambda: http.connector._waiters)
+        skipped = HOUR * 10**9
         first.cancel()
         with self.assertRaises(TimeoutError):
             await queued
         self.assertEqual(self.results(), ["abandoned", "abandoned"])
-        self.assertLess(record.call_args.args[1][1], 1_000_000)
+        self.assertLess(record.call_args.args[1][1], PATIENCE * 10**6)
 
 
 class Uploads(AiohttpStage):
@@ -170,7 +183,11 @@ class Uploads(AiohttpStage):
         async def serve(reader, writer):
             with contextlib.closing(writer), contextlib.suppress(asyncio.IncompleteReadError):
                 await reader.readuntil(ending)
-                await reader.read() if answer is None else writer.write(answer)
+                if answer is None:
+                    fall_silent()
+                    await reader.read()
+                else:
+                    writer.write(answer)
 
         async with await asyncio.start_server(serve, "127.0.0.1", limit=1 << 22) as server:
             self.name = f"127.0.0.1:{server.sockets[0].getsockname()[1]}"
@@ -181,6 +198,7 @@ class Uploads(AiohttpStage):
         if error:
             raise error
         if stalls:
+            fall_silent()
             await asyncio.Event().wait()
 
     async def test_only_a_short_upload_has_a_latency(self):
@@ -191,8 +209,8 @@ class Uploads(AiohttpStage):
         self.assertEqual([call.args[1][1] is not None for call in record.call_args_list], [True, False, False])
 
     async def test_cancelling_a_long_upload_does_not_count(self):
-        with self.assertRaises(TimeoutError):
-            await asyncio.wait_for(self.post(io.BytesIO(LAST_CHUNK * 200_000), LAST_CHUNK, None), 0.5)
+        with self.assertRaises(TimeoutError), timeouts_await_silence():
+            await asyncio.wait_for(self.post(io.BytesIO(LAST_CHUNK * 200_000), LAST_CHUNK, None), 0.1)
         self.assertEqual(self.results(), [])
 
     async def test_a_long_upload_can_be_neither_overdue_nor_slow_at_its_address(self):
@@ -213,13 +231,13 @@ class Uploads(AiohttpStage):
             self.source(aiohttp.SocketTimeoutError()),
             self.source(stalls=True),
         ):
-            with self.assertRaises((aiohttp.ClientError, TimeoutError)):
+            with self.assertRaises((aiohttp.ClientError, TimeoutError)), timeouts_await_silence():
                 await self.post(source, LAST_CHUNK, timeout=aiohttp.ClientTimeout(0.3))
             self.assertEqual(self.results(), [])
 
     async def test_a_service_that_does_not_answer_an_upload_counts(self):
         for data, answer, result in ((self.source(), b"", "failure"), (io.BytesIO(LAST_CHUNK * 200_000), None, "timeout")):
-            with self.assertRaises(aiohttp.ClientError):
+            with self.assertRaises(aiohttp.ClientError), timeouts_await_silence():
                 await self.post(data, LAST_CHUNK, answer, timeout=aiohttp.ClientTimeout(sock_read=0.3))
             self.assertEqual(self.results(), [result])
 
@@ -277,7 +295,7 @@ class Balancing(AiohttpStage):
     async def test_an_address_that_freezes_in_the_handshake_is_reported(self):
         self.pods.answer, self.pods.frozen = [A, B], {A}
         self.fake.open_breaker(f"{self.name}/{B}:{self.pods.port}")
-        with self.assertRaises(TimeoutError):
+        with self.assertRaises(TimeoutError), timeouts_await_silence():
             await self.get(self.caller(), timeout=aiohttp.ClientTimeout(1))
         self.assertEqual(self.fake._instances_of(self.name).get(f"{A}:{self.pods.port}").failures, 1)
 
@@ -285,10 +303,12 @@ class Balancing(AiohttpStage):
         agent, self.pods.answer = self.agent(), list(IPS)
         http = self.caller(client := self.client(agent))
         self.pods.sick = set(await self.seen("ip", http, "200"))
-        ips = await self.seen("ip", http, *["200"] * 30)
+        ips = []
+        for _ in range(30):
+            ips += await self.seen("ip", http, "200")
+            self.flush(client)
         self.assertEqual([ip in self.pods.sick for ip in ips[:2]], [True, False])
         self.assertLess(ips.count(ips[0]), 5)
-        client.flush()
         await self.until(lambda: f"{ips[0]}:{self.pods.port}" in str(agent.ask("status", self.name)))
 
 

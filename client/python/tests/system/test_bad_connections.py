@@ -1,38 +1,17 @@
-"""The rule that says when a connection is bad, by its shared cases and with the faults of HTTP/2."""
+"""Which faults of HTTP/2 make a connection bad."""
 
 import asyncio
 import json
-import unittest
-from unittest import mock
 
 import h2.config
 import h2.connection
 import h2.events
 
 from breakerd.balance import upstreams
-from breakerd.balance.balancing import Link
 from breakerd.call.attempt_scope import AttemptScope, attempt_scope
-from breakerd.outcome.results import RESULTS
 
 from ..pods import for_each_client
-from ..stage import ROOT, wait_for
-
-
-class SharedCases(unittest.TestCase):
-    def test_each_step_retires_as_many_connections_as_listed(self):
-        scenarios = json.loads((ROOT / "../../tests/data/retirement.json").read_text())["scenarios"]
-        self.assertTrue(scenarios)
-        for scenario in scenarios:
-            with self.subTest(scenario["name"]), mock.patch.object(upstreams, "monotonic", return_value=0) as clock:
-                upstream, named = upstreams.Upstream("api.test", 443), {}
-                for step in scenario["steps"]:
-                    clock.return_value, retired = max(clock.return_value, step.get("at_ms", 0) / 1e3), 0
-                    for _ in range(step.get("times", 1)):
-                        link = named.setdefault(step.get("on", object()), Link(upstream))
-                        was_retired = link.is_retired
-                        link.judge(RESULTS.index(step["result"]), step.get("kind"), step.get("took_ms", 0) * 1000)
-                        retired += link.is_retired != was_retired
-                    self.assertEqual(retired, step["retired"], step)
+from ..stage import wait_for
 
 
 class ScriptedStreams:
@@ -110,6 +89,11 @@ class Setup(ScriptedStreams):
 
 
 class Losers(ScriptedStreams):
+    def setUp(self):
+        super().setUp()
+        # A further connection might open before or after the loss.
+        self.patch("breakerd_httpx.lanes", LANES_MAX=1)
+
     def lose(self, http):
         async def attempt():
             attempt_scope.set(scope)

@@ -16,6 +16,7 @@ from breakerd_requests import BreakerAdapter
 
 from ..comparison import Comparison, Handler
 from ..pods import certificate, tls_context
+from ..silence import timeouts_await_silence
 from ..stage import ROOT
 
 ENVIRONMENT = {
@@ -125,14 +126,15 @@ class Recipe(Comparison):
         full = socket.create_server(("127.0.0.1", 0), backlog=0)
         self.addCleanup(full.close)
         self.addCleanup(socket.create_connection(full.getsockname()).close)
-        quick, silent = {"read_timeout": 0.2}, {"url": f"http://127.0.0.1:{full.getsockname()[1]}", "connect_timeout": 0.1}
+        quick, silent = {"read_timeout": 0.05}, {"url": f"http://127.0.0.1:{full.getsockname()[1]}", "connect_timeout": 0.1}
         table = {
             "connect timeout": ((download("a"), silent), "timeout timeout"),
             "timeout": ((download("hang"), quick), "timeout timeout"),
             "timeout in an answer": ((lambda s3: s3.delete_object(Bucket="b", Key="stall"), quick), "timeout timeout"),
             "timeout in a download": ((download("stall"), quick), "timeout"),
         }
-        self.compare(table, self.run_case)
+        with timeouts_await_silence():
+            self.compare(table, self.run_case)
 
     def test_https(self):
         context, resolve = tls_context(ssl.PROTOCOL_TLS_SERVER), socket.getaddrinfo

@@ -12,8 +12,8 @@ from breakerd.testing import FakeClient
 from breakerd_httpx import guard
 from breakerd_requests import BreakerAdapter
 
+from ..stage import PATIENCE, Stage, wait_for
 from . import test_http
-from ..stage import Stage, wait_for
 
 GOOD, BROKEN = ("success", None), ("failure", "stream_broken")
 
@@ -46,11 +46,11 @@ class BrokenStreams(Stage):
 
     def test_breaks_count_from_the_third_until_a_clean_end(self):
         def read(path):
-            with guard(httpx.Client(trust_env=False, verify=False), self.fake) as http:
+            with guard(httpx.Client(timeout=PATIENCE, trust_env=False, verify=False), self.fake) as http:
                 http.get(f"http://{self.host}/{path}")
 
         async def read_async(path):
-            async with guard(httpx.AsyncClient(trust_env=False, verify=False), self.fake) as http:
+            async with guard(httpx.AsyncClient(timeout=PATIENCE, trust_env=False, verify=False), self.fake) as http:
                 await http.get(f"http://{self.host}/{path}")
 
         for drain in (lambda path: self.open(path).content, read, lambda path: asyncio.run(read_async(path))):
@@ -84,7 +84,8 @@ class BrokenStreams(Stage):
         self.strike(2)
         self.open()
         self.assertEqual(self.fake.outcomes(self.host), [GOOD] * 2)
-        wait_for("the report", lambda: self.fake.outcomes(self.host) == [GOOD] * 3)
+        with mock.patch.object(stream_body, "EARLY", 0):
+            wait_for("the report", lambda: self.fake.outcomes(self.host) == [GOOD] * 3)
 
     def test_a_deferred_stream_outlives_its_guard_and_takes_no_slot(self):
         for policy in ("", "max_concurrent: 1"):

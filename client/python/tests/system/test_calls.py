@@ -1,13 +1,12 @@
 """Ordinary calls against one agent."""
 
 import threading
-import time
 from unittest import mock
 
 import breakerd
 from breakerd.call import page
 
-from ..stage import Stage, wait_for
+from ..stage import Stage, end_after, wait_for
 
 
 class Calls(Stage):
@@ -48,7 +47,7 @@ class Calls(Stage):
         self.assertEqual((client.counters.granted, client.counters.by_page), (500, 0))
 
     def test_failures_open_it_for_every_client_and_it_says_why(self) -> None:
-        agent = self.agent("failure_threshold: 3, recovery_timeout: 1m")
+        agent = self.agent("failure_threshold: 3, recovery_timeout: 10m")
         failing, other = self.client(agent), self.client(agent)
         watched = other.service("payments")
         self.by_page(watched)
@@ -69,7 +68,7 @@ class Calls(Stage):
         assert by_agent is not None
         for rejected in (by_page, by_agent):
             self.assertEqual((rejected.service, rejected.state, rejected.evidence), ("payments", "open", "own"))
-            self.assertTrue(rejected.retry_after and 25 < rejected.retry_after <= 60, rejected.retry_after)
+            self.assertTrue(rejected.retry_after and 300 < rejected.retry_after <= 600, rejected.retry_after)
             self.assertEqual(str(rejected), "calls to payments are rejected: 3 failures in a row (limit 3)")
         wait_for("refusals to be told", lambda: agent.service("payments")["rejected"] >= 2)
         self.assertEqual(agent.service("payments")["window"]["consecutive_failures"], 3)
@@ -102,10 +101,8 @@ class Calls(Stage):
         service = client.service("payments")
         first = self.by_page(service)
         fast, slow = service.acquire(), service.acquire()
-        fast.success()
-        began = time.monotonic()
-        wait_for("the call to be slow", lambda: time.monotonic() - began > 0.06)
-        slow.success()
+        end_after(fast, 49_000)
+        end_after(slow, 51_000)
         self.assertEqual(agent.counted("payments", first + 2)["window"]["slow"], 1)
 
     def test_ignored_dropped_and_interrupted_calls_are_not_counted(self) -> None:
@@ -148,15 +145,6 @@ class Calls(Stage):
             permit.success() if call % 5 else permit.failure("http_503")
         window = agent.counted("payments", first + 10_000)["window"]
         self.assertEqual((window["total"], window["failed"]), (first + 10_000, 2_000))
-
-    def test_exactly_the_share_goes(self) -> None:
-        client = breakerd.Client("/nowhere")
-        words = memoryview(bytearray(8 * 10)).cast("Q")
-        session = mock.Mock()
-        placed = page.Tally(client.service("payments"), session, page.Slot(words, (10, 0, 1, None, None), 0))
-        for share_ppm, calls in ((350_000, 1_000), (1, 1_000_000), (999_999, 1_000)):
-            went = sum(placed.draws(share_ppm) for _ in range(calls))
-            self.assertAlmostEqual(went, share_ppm * calls / 1e6, delta=1)
 
     def test_names_that_are_none_are_refused_at_once(self) -> None:
         client = breakerd.Client("/nowhere")

@@ -9,86 +9,25 @@ from contextlib import suppress
 from unittest import mock
 
 import anyio
-import tenacity
 
 import breakerd
 from breakerd.choose import instances, weights
 from breakerd.outcome.results import SUCCESS
 from breakerd.pool import pool, reserve
-from breakerd.testing import FakeClient
 
-from ..stage import PATIENCE, Stage, wait_for
+from ..logic.test_choose import ALL, picks, refuse, refuse_async
+from ..stage import PATIENCE, wait_for
+from ..windows import WIDEN
 from .test_wait import WaitStage
-
-ALL = ["a", "b", "c"]
 
 FORK = """
 import os, breakerd
-pay = breakerd.Client(deadline=5).service("pay")
+pay = breakerd.Client(deadline=PATIENCE).service("pay")
 child = pay.choose(["a", "b", "c"], lambda _: os.fork())
 if child:
     os.waitpid(child, 0)
 print("".join(pay.choose(["a", "b", "c"], str) for _ in range(64)))
 """
-
-
-def refuse(instance, dead="a"):
-    if instance in dead:
-        raise ConnectionRefusedError
-    return instance
-
-
-async def refuse_async(instance):
-    return refuse(instance)
-
-
-def picks(choose, times, function=str):
-    chosen = []
-    for _ in range(times):
-        with suppress(ConnectionRefusedError):
-            choose(ALL, lambda instance: chosen.append(instance) or function(instance))
-    return "".join(chosen)
-
-
-class WithFake(Stage):
-    def setUp(self):
-        self.fake = FakeClient()
-        self.pay = self.fake.service("pay")
-
-    def test_an_invalid_list_makes_no_call(self):
-        for error, offered in ((ValueError, []), (TypeError, "abc"), (TypeError, [1])):
-            self.assertRaises(error, self.pay.choose, offered, self.fail)
-        self.assertEqual(self.fake.outcomes("pay"), [])
-
-    def test_the_function_gets_the_callers_string(self):
-        self.assertEqual(self.pay.choose({"http://me:secret@a/?b"}, str), "http://me:secret@a/?b")
-
-    def test_the_options_of_a_guard_apply(self):
-        options = {"fallback": lambda: "later", "on_failure": True}
-        self.assertEqual(asyncio.run(self.pay.choose(["a"], refuse_async, **options)), "later")
-        self.assertEqual(self.pay.choose(ALL, str, classify=lambda _: ("failure", "sold_out"), **options), "later")
-        self.assertEqual(self.fake.outcomes("pay"), [("failure", "connection_refused_error"), ("failure", "sold_out")])
-        self.fake.open_breaker("pay")
-        self.assertEqual(self.pay.choose(ALL, self.fail, fallback=lambda: "later"), "later")
-
-    def test_open_instances_are_skipped(self):
-        self.fake.open_after("pay/a", 2)
-        self.fake.open_breaker("pay/b")
-        self.assertEqual(picks(self.pay.choose_in_order, 4, refuse), "aacc")
-        self.assertRaises(breakerd.Rejected, self.pay.choose, ["a", "b"], self.fail)
-        self.assertEqual(self.fake.counters.rejected, 1)
-
-    def test_a_retry_takes_another_instance(self):
-        for _ in range(20):
-            pay = FakeClient().service("pay")
-            retries = pay.retries(2, backoff=0)
-            self.assertEqual(tenacity.Retrying(retry=retries.retry, wait=retries.wait)(pay.choose, ["a", "b"], refuse), "b")
-
-    def test_a_call_is_in_flight_until_its_answer_is_dropped(self):
-        unread = self.pay.choose(["a"], lambda instance: (letter for letter in instance))
-        self.assertNotIn("a", picks(self.pay.choose, 100))
-        del unread
-        self.assertIn("a", picks(self.pay.choose, 100))
 
 
 class WithAgent(WaitStage):
@@ -135,7 +74,7 @@ class WithAgent(WaitStage):
     def test_a_forked_child_makes_its_own_choices(self):
         self.start("")
         self.host.ask("force-open", "pay/a")
-        child, parent = self.output(FORK).decode().split()
+        child, parent = self.output(WIDEN + FORK).decode().split()
         self.assertEqual((set(child), set(parent)), ({"b", "c"}, {"b", "c"}))
         self.assertNotEqual(child, parent)
 
@@ -165,7 +104,7 @@ class WithWeights(WaitStage):
 
         picks(self.plain.choose, 30)
         self.plain.choose_in_order(ALL, swallow)
-        self.assertTrue(self.caller.flush(PATIENCE))
+        self.flush(self.caller)
         self.assertEqual(self.plain.state(), "closed")
         other = self.client(self.host).service("pay")
         wait_for("the backup", lambda: picks(other.choose_in_order, 5, refuse) == "bbbbb")
@@ -200,9 +139,8 @@ class WithoutAgent(WaitStage):
     def test_a_dead_instance_gets_only_trial_calls(self):
         for local_breaker in (True, False):
             pay = breakerd.Client(os.devnull, local_breaker=local_breaker).service("pay")
-            with mock.patch.object(instances, "TRIAL_INTERVAL", PATIENCE):
-                self.assertEqual(picks(pay.choose_in_order, 8, refuse), "aaaaabbb")
-                self.assertNotIn("a", picks(pay.choose, 50))
+            self.assertEqual(picks(pay.choose_in_order, 8, refuse), "aaaaabbb")
+            self.assertNotIn("a", picks(pay.choose, 50))
         with mock.patch.object(instances, "TRIAL_INTERVAL", 0):
             self.assertEqual(picks(pay.choose_in_order, 1), "a")
         self.assertEqual(picks(pay.choose_in_order, 2), "aa")

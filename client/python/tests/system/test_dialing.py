@@ -22,6 +22,7 @@ from breakerd.choose.weights import Standing, Weights
 from breakerd_httpx import AsyncBreakerTransport, BreakerTransport
 
 from ..pods import IPS, A, B, PodStage, for_each_client, tls_context
+from ..silence import timeouts_await_silence
 from ..stage import PATIENCE, wait_for
 
 REFUSING = ["127.0.0.5", "127.0.0.6"]
@@ -31,11 +32,6 @@ class Addresses:
     def setUp(self):
         super().setUp()
         self.pods.answer = IPS
-        self.patience(PATIENCE)
-
-    def patience(self, seconds):
-        self.patch(dialing, SLICE_MAX=seconds)
-        self.patch("breakerd_httpx.async_dialer", STAGGER=seconds)
 
     def in_order(self, *answer):
         self.pods.answer = answer
@@ -87,9 +83,10 @@ class Dialing(Addresses):
 
     def test_a_stalled_handshake_fails_over(self):
         self.in_order(A, B)
-        self.patience(0.05)
+        self.fail_over_after(0.05)
         self.pods.frozen = {A}
-        self.assertEqual((self.ip(self.caller(), 500), self.failures(A)), (B, [1]))
+        with timeouts_await_silence():
+            self.assertEqual((self.ip(self.caller(), 500), self.failures(A)), (B, [1]))
         wait_for("all sockets to close", lambda: not self.pods.open)
 
     def test_one_address_needs_no_weights(self):
@@ -138,7 +135,7 @@ class Dialing(Addresses):
             return f"{self.name}/{A}:{self.pods.port}" in str(agent.ask("explain", self.name))
 
         wait_for("an outlier", is_named)
-        wait_for("a flush", client.flush)
+        self.flush(client)
         status = agent.service(self.name)
         # The failures of one instance among healthy ones stay out of the service's window.
         successes = status["window"]["total"] - status["window"]["failed"]
@@ -192,11 +189,13 @@ class Adapters(Addresses, PodStage):
     def test_trio_fails_over(self):
         async def call(library):
             inner = library.AsyncHTTPTransport(tls_context(ssl.PROTOCOL_TLS_CLIENT))
-            async with library.AsyncClient(transport=AsyncBreakerTransport(self.fake, inner, balance=True)) as http:
+            async with library.AsyncClient(
+                timeout=PATIENCE, transport=AsyncBreakerTransport(self.fake, inner, balance=True)
+            ) as http:
                 return (await self.get(http)).json()["ip"]
 
         self.in_order(*REFUSING, A, B)
-        self.patience(0.05)
+        self.fail_over_after(0.05)
         self.pods.frozen = {A}
         self.assertEqual([anyio.run(call, library, backend="trio") for library in (httpx, httpx2)], [B, B])
 

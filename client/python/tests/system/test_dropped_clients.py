@@ -3,6 +3,7 @@
 import gc
 import os
 import threading
+from unittest import mock
 
 import breakerd
 
@@ -53,7 +54,8 @@ class Dropped(Dropping, Stage):
         calls = self.by_page(service := self.new_client().service("pay"))
         permit = service.acquire()
         del service
-        wait_for("the service to leave the page", lambda: permit._turn.tally.has_left)
+        with mock.patch("breakerd.call.page.IDLE_MAX", 0):
+            wait_for("the service to leave the page", lambda: permit._turn.tally.has_left)
         permit.success()
         self.expect_release("pay", calls + 1)
 

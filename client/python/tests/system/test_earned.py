@@ -1,51 +1,20 @@
 """Retries beyond the budget."""
 
 import asyncio
-import json
-import unittest
 from contextlib import suppress
 from unittest import mock
 
 import httpx
 import tenacity
 
-from breakerd.outcome.results import FAILURE, SUCCESS
 from breakerd.repeat import earned
 
-from ..stage import PATIENCE, ROOT, Stage, wait_for
+from ..stage import PATIENCE, Stage, wait_for
 from .test_nesting import COUNTING
-
-
-class Rule(unittest.TestCase):
-    def test_the_shared_vectors(self) -> None:
-        cases = json.loads((ROOT / "../../tests/data/retry_vectors.json").read_bytes())["cases"]
-        self.assertTrue(cases)
-        for case in cases:
-            state = earned.EarnedRetries()
-            for step in case["steps"]:
-                for _ in range(step["times"]):
-                    if (event := step["event"]) == "spend":
-                        self.assertEqual(state.spend(step["may_retry"]), step["allowed"], case["name"])
-                    elif event in ("retry_success", "retry_failure"):
-                        state.record_retry(event == "retry_success")
-                    else:
-                        state.record({"success": SUCCESS, "failure": FAILURE}[event], None, 1)
-                expected = step["balance"], step["score"], step["run"]
-                self.assertEqual((state.balance, state.score, state.run), expected, case["name"])
-
-    def test_quick_is_relative_to_a_slow_service(self) -> None:
-        state = earned.EarnedRetries()
-        self.assertEqual([state.is_quick(0.25), state.is_quick(0.26)], [True, False])
-        state.record(SUCCESS, 1_000_000, 1)
-        self.assertEqual([state.is_quick(3), state.is_quick(3.1)], [True, False])
 
 
 class Plugin(Stage):
     def setUp(self) -> None:
-        # Nothing is reliably quick on a busy machine.
-        patch = mock.patch.object(earned, "QUICK_US", PATIENCE * 1e6)
-        patch.start()
-        self.addCleanup(patch.stop)
         self.host = self.agent(COUNTING)
         self.caller = self.client(self.host)
         self.pay = self.caller.service("pay")
@@ -88,10 +57,10 @@ class Plugin(Stage):
         self.earn()
         for _ in range(10):
             self.pay.acquire().failure("connect")
-        wait_for("a flush", self.caller.flush)
+        self.flush(self.caller)
         self.assertEqual(self.attempts(OSError, 1), 1)
         self.pay.call(int)
-        wait_for("a flush", self.caller.flush)
+        self.flush(self.caller)
         self.assertEqual(self.attempts(OSError, 1), 2)
 
     def test_they_need_an_agent(self) -> None:

@@ -3,8 +3,8 @@
 import contextvars
 import multiprocessing
 import pickle
-import signal
 import threading
+from collections.abc import Callable
 from contextlib import suppress
 from unittest import mock
 
@@ -14,7 +14,8 @@ import breakerd
 from breakerd import local
 from breakerd.testing import FakeClient
 
-from ..stage import PATIENCE, ROOT, Stage, wait_for
+from ..stage import PATIENCE, ROOT, Agent, Stage, wait_for
+from ..windows import impatient
 
 
 class Events(Stage):
@@ -94,11 +95,11 @@ class Events(Stage):
             self.assertEqual(client.service("pay").state(), "half_open")
 
     def test_a_local_breaker_continues_the_agents_outage(self) -> None:
-        for end in (signal.SIGKILL, signal.SIGSTOP):
-            with self.subTest(end):
+        for end in (Agent.kill, self.freeze):
+            with self.subTest(end.__name__):
                 self.lose_agent_in_an_outage(end)
 
-    def lose_agent_in_an_outage(self, end: signal.Signals) -> None:
+    def lose_agent_in_an_outage(self, end: Callable[[Agent], None]) -> None:
         agent, events = self.agent("failure_threshold: 1, recovery_timeout: 10m"), []
         client = breakerd.Client(agent.socket, local_breaker=breakerd.LocalBreaker(wait=600))
         self.addCleanup(client.close)
@@ -107,11 +108,12 @@ class Events(Stage):
         wait_for("the trip", lambda: pay.state() == "open")
         client.listen(events.append)
         other.close()
-        agent.process.send_signal(end)
-        self.assertEqual(wait_for("a change", lambda: events), [breakerd.StateChanged("pay", "open", "half_open")])
-        with pay.acquire():
-            self.assertRaises(breakerd.Rejected, contextvars.Context().run, pay.acquire)
-        self.assertEqual(pay.state(), "closed")
+        end(agent)
+        with impatient():
+            self.assertEqual(wait_for("a change", lambda: events), [breakerd.StateChanged("pay", "open", "half_open")])
+            with pay.acquire():
+                self.assertRaises(breakerd.Rejected, contextvars.Context().run, pay.acquire)
+            self.assertEqual(pay.state(), "closed")
 
     def test_a_local_rejection_is_no_failure_of_an_outer_service(self) -> None:
         client = breakerd.Client("/nonexistent", local_breaker=breakerd.LocalBreaker(1, 600))

@@ -28,7 +28,6 @@ class FastStage(Stage, unittest.IsolatedAsyncioTestCase):
         """From here on, a call that leaves the fast path fails."""
         self.host = self.agent(policy)
         self.caller = self.client(self.host)
-        self.patch(mock.patch("breakerd.call.page.IDLE_MAX", PATIENCE))
         self.pay = self.caller.service("pay")
         self.before = self.by_page(self.pay) + 1
         self.pay.call(int)
@@ -40,7 +39,7 @@ class FastStage(Stage, unittest.IsolatedAsyncioTestCase):
 
     def counts(self):
         """Returns the calls, the failures among them, and the calls in flight."""
-        self.assertTrue(self.caller.flush(PATIENCE))
+        self.flush(self.caller)
         status = self.host.service("pay")
         return status["window"]["total"] - self.before, status["window"]["failed"], status["in_flight"]
 

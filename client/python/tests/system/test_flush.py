@@ -2,7 +2,7 @@
 
 import breakerd
 
-from ..stage import Stage
+from ..stage import PATIENCE, Stage
 
 
 class Flush(Stage):
@@ -14,7 +14,7 @@ class Flush(Stage):
             agent.ask("reset", "store")
             for _ in range(10):
                 store.acquire().failure("connect")
-                self.assertTrue(client.flush(5))
+                self.flush(client)
             self.assertRaises(breakerd.Rejected, store.acquire)
 
     def test_it_fails_without_an_agent(self):
@@ -23,4 +23,4 @@ class Flush(Stage):
         permit = client.service("store").acquire()
         agent.kill()
         permit.failure("connect")
-        self.assertFalse(client.flush())
+        self.assertFalse(client.flush(PATIENCE))

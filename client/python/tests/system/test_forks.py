@@ -8,10 +8,13 @@ import subprocess
 import sys
 
 from ..stage import PATIENCE, ROOT, Stage, wait_for
+from ..windows import WIDEN
 
-APPLICATION = """
+APPLICATION = (
+    WIDEN
+    + """
 import breakerd, threading
-service = breakerd.Client(deadline=5).service("pay")
+service = breakerd.Client(deadline=PATIENCE).service("pay")
 for _ in range(5):
     service.call(int)
 threads = threading.active_count()
@@ -20,23 +23,27 @@ def application(_, respond):
     respond(service.guard(lambda: "200 OK", fallback=lambda: "503 Rejected")(), [("Threads", str(threads))])
     return []
 """
+)
 
-FORK_IN_C = """
+FORK_IN_C = (
+    WIDEN
+    + """
 import breakerd, ctypes, os, sys, threading
-# No thread may be waiting for the GIL at the fork, so the reporting thread is held on the connection's lock.
+# No thread may be waiting for the GIL at the fork, so the reporting thread is held at a gate.
 sys.setswitchinterval(100)
-client = breakerd.Client(sys.argv[1], 5)
+client = breakerd.Client(sys.argv[1], PATIENCE)
 service = client.service("pay")
 for _ in range(10):
     service.call(int)
 inherited, session, is_held = service.acquire(), client._session, threading.Event()
-speaking = session._speaking
-session._lock.acquire()
-session._speaking = lambda wait: is_held.set() or speaking(wait)
+speaking, gate = session._speaking, threading.Event()
+session._speaking = lambda wait: is_held.set() or (gate.wait() and speaking(wait))
 session.wake()
-is_held.wait(0.5)
+is_held.wait()
+session._lock.acquire()
 if ctypes.PyDLL(None).fork():
     session._lock.release()
+    gate.set()
     inherited.success()
     sys.exit(bool(os.wait()[1]))
 # A daemon closes its descriptors, and opens others.
@@ -45,18 +52,21 @@ for _ in range(10):
     service.call(int)
 inherited.failure("the parent reports this call")
 os.fstat(reused)
-os._exit(not client.flush(10))
+os._exit(not client.flush(PATIENCE))
 """
-FORK_WHILE_A_THREAD_AWAITS_THE_GIL = """
+)
+FORK_WHILE_A_THREAD_AWAITS_THE_GIL = (
+    WIDEN
+    + """
 import breakerd, ctypes, os, signal, sys
 sys.setswitchinterval(100)
-libc, client = ctypes.PyDLL(None), breakerd.Client(sys.argv[1], 5)
+libc, client = ctypes.PyDLL(None), breakerd.Client(sys.argv[1], PATIENCE)
 
 def threads_after_calls():
-    signal.alarm(20)
+    signal.alarm(int(PATIENCE))
     for _ in range(50):
         client.service("pay").call(int)
-        assert client.flush(10)
+        assert client.flush(PATIENCE)
     return len(os.listdir("/proc/self/task"))
 
 assert threads_after_calls() == 2
@@ -67,6 +77,7 @@ for fork, threads in ((libc.fork, 1), (libc.fork, 1), (os.fork, 2)):
         os._exit(bool(os.wait()[1]))
     assert threads_after_calls() == threads
 """
+)
 WITHOUT_KERNEL_SUPPORT = """
 import mmap, unittest.mock
 with unittest.mock.patch("mmap.mmap", side_effect=OSError):

@@ -14,6 +14,8 @@ from hyperframe.frame import GoAwayFrame
 from breakerd.testing import FakeClient
 from breakerd_httpx import guard
 
+from ..stage import PATIENCE
+
 CALLS = 3
 
 
@@ -48,7 +50,9 @@ async def errors_of_calls(library, client, last_words):
 
     async with await asyncio.start_server(serve, "127.0.0.1", 0) as server:
         url = f"http://127.0.0.1:{server.sockets[0].getsockname()[1]}"
-        async with guard(library.AsyncClient(http1=False, http2=True, trust_env=False), client, lambda _: "pay") as http:
+        async with guard(
+            library.AsyncClient(http1=False, http2=True, timeout=PATIENCE, trust_env=False), client, lambda _: "pay"
+        ) as http:
             return await asyncio.gather(*(http.get(url) for _ in range(CALLS)), return_exceptions=True)
 
 

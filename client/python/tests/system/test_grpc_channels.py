@@ -6,17 +6,25 @@ import itertools
 import threading
 from collections.abc import AsyncIterator, Iterator
 from typing import Any
+from unittest import mock
 
 import grpc
 
 import breakerd
 from breakerd.testing import FakeClient
 from breakerd_grpc import guard, reachable
+from breakerd_grpc.reports import StreamReport
 
 from ..grpc_stage import KINDS, STOCK, GrpcStage, Stock
 from ..stage import PATIENCE, Agent
 
 UNARY, GET = "unary_unary", f"/{STOCK}/unary_unary"
+ESTABLISHED_AFTER = "breakerd.call.streams.ESTABLISHED_AFTER"
+
+
+def is_awaited(report: StreamReport) -> bool:
+    """Returns whether the caller has sent everything, and waits for a message."""
+    return not report.is_uploading and (report._has_one_reply or report._is_receiving)
 
 
 class BothApis:
@@ -24,6 +32,10 @@ class BothApis:
         await super().asyncSetUp()
         self.fake = FakeClient()
         self.channel = guard(self.plain, self.fake)
+
+    def stop_clock(self) -> Any:
+        """Stops the clock by which the library sees that a deadline has passed, and returns it."""
+        return self.enterContext(mock.patch("breakerd.base.deadlines.monotonic", return_value=0))
 
     def results(self, service: str = STOCK) -> list[str]:
         return [outcome.result for outcome in self.fake.outcomes(service)]
@@ -79,23 +91,39 @@ class BothApis:
         self.assertEqual((self.stock.requests, self.results(), self.results("outer")), ([], [], []))
 
     async def test_a_hang_is_a_timeout_or_abandoned(self) -> None:
+        self.stop_clock()
         for kind in KINDS:
-            self.assertEqual(await self.status(self.channel, kind, b"hang", 0.3), "DEADLINE_EXCEEDED")
+            self.assertEqual(await self.status(self.channel, kind, b"hang", 0.1), "DEADLINE_EXCEEDED")
         for count, kind in enumerate(KINDS[:2]):
             call = await self.start(self.channel, kind, b"hang hang")
             await self.until("the request", lambda count=count: self.stock.requests.count(b"hang hang") > count)
             call.cancel()
         self.assertEqual(self.results(), ["timeout"] * 4 + ["abandoned"] * 2)
 
+    async def test_a_deadline_that_finds_the_caller_of_a_stream_waiting_is_a_timeout(self) -> None:
+        clock = self.stop_clock()
+        follow = self.enterContext(mock.patch.object(StreamReport, "follow", autospec=True, side_effect=StreamReport.follow))
+        for count, kind in enumerate(KINDS[1:]):
+            status = asyncio.ensure_future(self.status(self.channel, kind, b"hold DEADLINE_EXCEEDED"))
+            await self.until("the wait", lambda count=count: follow.call_count > count and is_awaited(follow.call_args.args[0]))
+            clock.return_value += PATIENCE
+            self.stock.releases.release()
+            self.assertEqual(await status, "DEADLINE_EXCEEDED")
+        self.assertEqual(self.results(), ["timeout"] * 3)
+
     async def test_a_stream_that_stays_open_or_that_its_reader_leaves_is_a_success(self) -> None:
-        unread = await self.start(self.channel, "unary_stream", b"reply hang")
-        await self.until("the success", self.results)
+        clock = self.stop_clock()
+        with mock.patch(ESTABLISHED_AFTER, 0.01):
+            unread = await self.start(self.channel, "unary_stream", b"reply hang")
+            await self.until("the success", self.results)
         self.assertTrue(unread.cancel())
         cancelled = await self.start(self.channel, "unary_stream", b"reply hang")
         await self.read(cancelled)
         cancelled.cancel()
-        expired = await self.start(self.channel, "unary_stream", b"reply hang", 0.8)
+        expired = await self.start(self.channel, "unary_stream", b"reply hold DEADLINE_EXCEEDED")
         await self.read(expired)
+        clock.return_value += PATIENCE
+        self.stock.releases.release()
         await self.until("the deadline", lambda: self.results()[2:])
         self.assertEqual(self.results(), ["success"] * 3)
 
@@ -135,7 +163,7 @@ class BothApis:
         client = self.client(agent)
         for key in (lambda method: method[1:], lambda _: "no name", int):
             self.assertEqual(await self.status(guard(self.plain, client, key), UNARY, b"reply"), "OK")
-        self.assertTrue(client.flush(PATIENCE))
+        self.flush(client)
         self.assertEqual([agent.service(name)["window"]["total"] for name in (GET[1:], STOCK)], [1, 3])
 
     async def test_the_policys_timeout_ends_only_unary_calls(self) -> None:
@@ -206,8 +234,8 @@ class BothApis:
                 await self.do(lambda: choose(get if self.api is grpc else get_async))
             except grpc.RpcError:
                 failures += 1
+            self.flush(client)
         self.assertIn(failures, range(1, 30))
-        self.assertTrue(client.flush(PATIENCE))
         # The agent leaves out the failures that it attributes to one instance.
         self.assertIn(agent.service(STOCK)["window"]["total"], range(100 - failures, 101))
         self.assertEqual(client.counters.granted, 100)
@@ -286,7 +314,8 @@ class Blocking(BothApis, GrpcStage):
         method = functools.partial(self.fake.service("outer").call, self.traced_stream())
         self.assertEqual(list(method(b"reply reply")), [b"tea"] * 2)
         self.assertRaises(grpc.RpcError, list, method(b"reply INTERNAL"))
-        self.assertRaises(grpc.RpcError, list, method(b"hang", 0.3))
+        self.stop_clock()
+        self.assertRaises(grpc.RpcError, list, method(b"hang", 0.1))
         self.assertEqual([self.results(), self.results("outer")], [["success", "failure", "timeout"]] * 2)
 
     async def test_an_interceptors_generator_may_be_dropped_closed_or_kept(self) -> None:
@@ -295,8 +324,9 @@ class Blocking(BothApis, GrpcStage):
         self.assertEqual((self.stock.requests, self.results()), ([], []))
         next(method(b"reply hang"))
         self.assertEqual((self.results(), self.stock.has_ended.wait(PATIENCE)), (["success"], True))
-        next(kept := method(b"reply hang"))
-        await self.until("the success", lambda: self.results() == ["success"] * 2)
+        with mock.patch(ESTABLISHED_AFTER, 0.01):
+            next(kept := method(b"reply hang"))
+            await self.until("the success", lambda: self.results() == ["success"] * 2)
         kept.close()
         self.assertTrue(self.stock.has_ended.wait(PATIENCE))
 

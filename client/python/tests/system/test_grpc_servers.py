@@ -15,7 +15,7 @@ from breakerd.pool.progress import current_request
 from breakerd_grpc import AsyncServerInterceptor, ServerInterceptor
 
 from ..grpc_stage import KINDS, STOCK, GrpcStage
-from ..stage import PATIENCE, Stage
+from ..stage import Stage
 
 
 class Servers(GrpcStage):
@@ -85,7 +85,7 @@ class ServedNames(Stage):
                     session.poll()
                     for name in ("", "no name", names[0], *names):
                         client.serves(name)
-                    self.assertTrue(client.flush(PATIENCE))
+                    self.flush(client)
                     client.close()
                     frames = [struct.pack("<IBBB", len(name) + 3, 0xFD, 7, len(name)) + name.encode() for name in names[:64]]
                     self.assertEqual(stream.read()[8:], b"".join(frames))

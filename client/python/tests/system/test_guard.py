@@ -5,14 +5,14 @@ import inspect
 
 import breakerd
 
-from ..stage import Stage, wait_for
+from ..stage import PATIENCE, Stage, wait_for
 
 
 class Guard(Stage):
     """Typical application functions."""
 
     def test_guarded_functions_report_how_they_end(self) -> None:
-        agent = self.agent("failure_threshold: 3, recovery_timeout: 1m, timeout: 50ms")
+        agent = self.agent("failure_threshold: 3, recovery_timeout: 10m")
         service = self.client(agent).service("payments")
 
         @service.guard
@@ -21,7 +21,8 @@ class Guard(Stage):
 
         @service.guard(fallback=lambda amount: -amount)
         async def charge_later(amount: int) -> int:
-            await asyncio.sleep(amount)
+            async with asyncio.timeout(0 if amount else None):
+                await asyncio.sleep(amount)
             return amount
 
         self.assertEqual((charge(5), charge.__name__, service.call(abs, -7)), (20, "charge", 7))
@@ -39,8 +40,10 @@ class Guard(Stage):
         charge_not = service.guard(lambda amount: amount, fallback=lambda amount: amount / 0)
         self.assertRaises(ZeroDivisionError, charge_not, 1)
 
-        def told() -> bool:
-            figures = [stretch["figures"] for stretch in agent.ask("history", "payments")["stretches"]]
-            return bool(figures) and (figures[-1]["fallbacks"], figures[-1]["answered"]) == (2, 1)
+        wait_for("the agent to know of both fallbacks", lambda: agent.history("payments", "fallbacks", "answered") == (2, 1))
 
-        wait_for("the agent to know of both fallbacks", told)
+    def test_the_policys_timeout_interrupts_an_async_function(self) -> None:
+        agent = self.agent("timeout: 50ms")
+        sleep = self.client(agent).service("payments").guard(asyncio.sleep, fallback=self.fail)
+        self.assertRaises(TimeoutError, asyncio.run, sleep(PATIENCE))
+        self.assertEqual(agent.counted("payments", 1)["window"]["timeouts"], 1)

@@ -6,10 +6,10 @@ import breakerd
 from breakerd.link.session import Session
 from breakerd.testing import FakeClient
 
-from ..stage import Stage, wait_for
+from ..stage import PATIENCE, Stage, wait_for
 from .test_nesting import COUNTING, succeeds, work
 
-TRIPPING = "failure_threshold: 1, recovery_timeout: 1m"
+TRIPPING = "failure_threshold: 1, recovery_timeout: 10m"
 
 
 class Honouring(Stage):
@@ -26,14 +26,14 @@ class Honouring(Stage):
                 self.assertFalse(permit.may_retry)
             for _ in range(10):
                 self.assertRaises(ConnectionResetError, service.call, service.guard(work), True)
-            client.flush()
+            client.flush(PATIENCE)
             self.assertEqual((client.counters.rejected, client.counters.unguarded), (0, unguarded))
             self.assertFalse([event for event in events if isinstance(event, breakerd.CallRejected)])
             self.assertRaises(breakerd.Rejected, client.service("database").call, work, False)
 
     def test_inner_guards_run_until_ten_in_a_row_have_failed(self):
         self.check_transaction(self.client(self.agent(TRIPPING)))
-        self.check_transaction(self.client(self.agent(TRIPPING)), wait=10)
+        self.check_transaction(self.client(self.agent(TRIPPING)), wait=PATIENCE)
         self.check_transaction(self.asking_client(self.agent(TRIPPING)))
 
     def test_without_an_agent(self):
@@ -69,5 +69,5 @@ class TightLoop(Stage):
             for calls, asked in (([True] * 9 + [False] + [True] * 10, 0), ([True] * 10, 1)):
                 for fails in calls:
                     succeeds(service.call, work, fails)
-                    wait_for("a flush", client.flush)
+                    self.flush(client)
                 self.assertEqual(ask.call_count, asked)

@@ -11,11 +11,11 @@ from unittest import mock
 
 import breakerd
 
-from ..stage import Stage, wait_for
+from ..silence import fall_silent, timeouts_await_silence
+from ..stage import PATIENCE, Stage, wait_for
 
 Ask = Callable[[breakerd.Client, str], int]
 AskLater = Callable[[breakerd.Client, str], Awaitable[int]]
-LIMIT = 0.2  # Seconds that a request may take. What must be answered in that time comes from this process.
 
 
 class Web(BaseHTTPRequestHandler):
@@ -34,6 +34,8 @@ class Web(BaseHTTPRequestHandler):
 
 class Http(Stage):
     """Every way an HTTP call can end."""
+
+    limit = PATIENCE  # The timeout of requests.
 
     def web(self, handler: type[BaseHTTPRequestHandler] = Web) -> str:
         """A server. Its host and port."""
@@ -54,7 +56,7 @@ class Http(Stage):
 
     def check_http(self, ask: Ask) -> None:
         """Checks how the agent counts the requests."""
-        agent = self.agent("failure_threshold: 3, recovery_timeout: 1m")
+        agent = self.agent("failure_threshold: 3, recovery_timeout: 10m")
         client = self.client(agent)
         here, there, nowhere = self.web(), self.closed_port(listens=True), self.closed_port(listens=False)
         for status in (200, 404, 429, 503):
@@ -65,7 +67,8 @@ class Http(Stage):
             ask(client, f"http://{here}/half")
         self.assertNotIsInstance(broken.exception, breakerd.Rejected)
         self.assertEqual(agent.counted(here, 4)["window"]["consecutive_failures"], 2)
-        with self.assertRaises(Exception) as late:
+        with self.assertRaises(Exception) as late, timeouts_await_silence(), mock.patch.object(self, "limit", 0.05):
+            fall_silent()
             ask(client, f"http://{there}/200")
         self.assertIn("Timeout", type(late.exception).__name__)
         self.assertEqual(agent.counted(there, 1)["window"]["timeouts"], 1)
@@ -96,7 +99,7 @@ class Requests(Http):
 
         with requests.Session() as session:
             session.mount("http://", BreakerAdapter(client))
-            response = session.get(url, timeout=LIMIT, stream=stream)
+            response = session.get(url, timeout=self.limit, stream=stream)
             self.assertEqual(b"".join(response.iter_content(2)), b"hello")
             return response.status_code
 
@@ -137,11 +140,11 @@ class Httpx(Http):
         from breakerd_httpx import BreakerTransport, guard
 
         def ask(client: breakerd.Client, url: str) -> int:
-            with httpx.Client(transport=BreakerTransport(client), timeout=LIMIT) as http:
+            with httpx.Client(transport=BreakerTransport(client), timeout=self.limit) as http:
                 return http.get(url).status_code
 
         def stream(client: breakerd.Client, url: str) -> int:
-            with guard(httpx.Client(timeout=LIMIT), client) as http, http.stream("GET", url) as response:
+            with guard(httpx.Client(timeout=self.limit), client) as http, http.stream("GET", url) as response:
                 self.assertEqual(b"".join(response.iter_bytes(2)), b"hello")
                 return response.status_code
 
@@ -154,11 +157,11 @@ class Httpx(Http):
         from breakerd_httpx import AsyncBreakerTransport, guard
 
         async def ask(client: breakerd.Client, url: str) -> int:
-            async with httpx.AsyncClient(transport=AsyncBreakerTransport(client), timeout=LIMIT) as http:
+            async with httpx.AsyncClient(transport=AsyncBreakerTransport(client), timeout=self.limit) as http:
                 return (await http.get(url)).status_code
 
         async def stream(client: breakerd.Client, url: str) -> int:
-            async with guard(httpx.AsyncClient(timeout=LIMIT), client) as http, http.stream("GET", url) as response:
+            async with guard(httpx.AsyncClient(timeout=self.limit), client) as http, http.stream("GET", url) as response:
                 self.assertEqual(b"".join([piece async for piece in response.aiter_bytes(2)]), b"hello")
                 return response.status_code
 
@@ -208,7 +211,7 @@ class Aiohttp(Http):
         async def enter(client: breakerd.Client, url: str) -> int:
             service = client.service(url.split("/")[2])
             async with (
-                aiohttp.ClientSession(timeout=aiohttp.ClientTimeout(sock_read=LIMIT)) as http,
+                aiohttp.ClientSession(timeout=aiohttp.ClientTimeout(sock_read=self.limit)) as http,
                 service.call(http.get, url) as response,
             ):
                 self.assertEqual(await response.read(), b"hello")
@@ -216,7 +219,7 @@ class Aiohttp(Http):
 
         async def wait(client: breakerd.Client, url: str) -> int:
             service = client.service(url.split("/")[2])
-            async with aiohttp.ClientSession(timeout=aiohttp.ClientTimeout(sock_read=LIMIT)) as http:
+            async with aiohttp.ClientSession(timeout=aiohttp.ClientTimeout(sock_read=self.limit)) as http:
                 response: Any = await service.call(http.get, url)
                 self.assertEqual(await response.read(), b"hello")
                 return int(response.status)

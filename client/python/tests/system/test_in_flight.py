@@ -11,15 +11,17 @@ from breakerd.call.reading import Reading
 from ..stage import Stage, wait_for
 
 
-class InFlight(Stage):
+class PayStage(Stage):
     def setUp(self) -> None:
         self.host = self.agent()
         self.caller = self.client(self.host)
         self.pay = self.caller.service("pay")
         self.by_page(self.pay)
 
+
+class InFlight(PayStage):
     def in_flight(self) -> int:
-        wait_for("a flush", self.caller.flush)
+        self.flush(self.caller)
         return int(self.host.service("pay")["in_flight"])
 
     def test_a_coroutine_counts_once_it_is_awaited(self) -> None:
@@ -59,6 +61,10 @@ class InFlight(Stage):
         self.assertEqual(self.in_flight(), 1)
         del permit
         wait_for("the release", lambda: self.host.service("pay")["in_flight"] == 0)
+
+
+class Overdue(PayStage):
+    is_adaptive = True
 
     def test_overdue_calls_lead_to_the_fallback(self) -> None:
         for _ in range(20):

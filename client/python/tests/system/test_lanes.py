@@ -10,6 +10,7 @@ from breakerd.choose.weights import Standing, Weights
 from breakerd_httpx import guard
 
 from ..pods import IPS, A, B, C, for_each_client, tls_context
+from ..silence import fall_silent, timeouts_await_silence
 from ..stage import PATIENCE, wait_for
 
 
@@ -64,7 +65,9 @@ class Lanes:
         self.overlap(http := self.caller(limit=4), 2)
         socket.socket.shutdown(lines[0], socket.SHUT_RDWR)
         wait_for("the server to close it", lambda: 0 not in self.pods.open)
-        self.assertEqual(self.connections(http, 200), [1])
+        with timeouts_await_silence():
+            fall_silent()
+            self.assertEqual(self.connections(http, 200), [1])
 
     def test_streams_add_none(self):
         http = self.caller()
@@ -80,6 +83,7 @@ class Lanes:
         self.patch(self.pods, respond=lambda *args: (self.pods.frozen.add(A), usual(*args)))
         self.overlap(http := self.caller(), 1, extensions={"trace": trace})
         self.assertEqual(events.count("connection.connect_tcp.started"), 1)
+        wait_for("a further connection", lambda: self.pods.stalled)
         self.assertIn(len(self.pods.accepted), range(2, 7))
         self.finish(http.aclose())
         wait_for("all connections to close", lambda: not self.pods.open)

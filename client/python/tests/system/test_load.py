@@ -1,21 +1,20 @@
 """A busy application or a delayed agent: refusals and limits hold, and load alone refuses nothing."""
 
 import logging
-import os
-import signal
 import socket
 import subprocess
 import sys
 import tempfile
 import threading
-import time
 from concurrent.futures import ThreadPoolExecutor
 from unittest import mock
 
 import breakerd
 from breakerd.call import page
+from breakerd.link import session
 
 from ..stage import PATIENCE, ROOT, Stage, wait_for
+from ..windows import WIDE, WIDEN
 
 DEFAULT = 0.005
 
@@ -41,40 +40,10 @@ def burst(service, threads=40):
         return [permit for permit in pool.map(work, range(threads)) if permit]
 
 
-class Load(Stage):
-    """Clients with the default deadline."""
+class Bursts:
+    """Calls that all begin at once, with the default deadline."""
 
-    def located(self, client, path):
-        service = client.service(path)
-        wait_for("the slot", lambda: [attempt(service)] and service.placed)
-        return service
-
-    def while_stopped(self, agent, service):
-        """Makes a call while the agent is stopped. If the machine is so slow that it counts as lost, tries again."""
-
-        def call():
-            attempt(service)
-            agent.process.send_signal(signal.SIGSTOP)
-            began = time.monotonic()
-            permit = attempt(service)
-            agent.process.send_signal(signal.SIGCONT)
-            return time.monotonic() - began < 0.7 and [permit]
-
-        return wait_for("a call within the agent's heartbeat", call)[0]
-
-    def test_a_loop_of_failures_waits_for_an_agent_that_is_briefly_stopped(self):
-        agent = self.agent("failure_threshold: 5, recovery_timeout: 1m")
-        service = self.located(self.client(agent, DEFAULT), "payments")
-        agent.process.send_signal(signal.SIGSTOP)
-        os.waitpid(agent.process.pid, os.WUNTRACED)
-        resume = threading.Timer(0.03, agent.process.send_signal, [signal.SIGCONT])
-        resume.start()
-        calls = 0
-        while calls < 100 and (permit := attempt(service)):
-            permit.failure("connect")
-            calls += 1
-        resume.join()
-        self.assertLessEqual(calls, 20)
+    prelude = ""  # Of the programs that it starts.
 
     def test_the_first_burst_of_a_process_does_not_pass_an_override(self):
         agent = self.agent()
@@ -93,13 +62,52 @@ class Load(Stage):
     def test_greenlets_keep_a_cap(self):
         program = (
             "from gevent import monkey; monkey.patch_all()\n"
-            "import sys, breakerd, gevent; from tests.system.test_load import attempt\n"
+            f"{self.prelude}import sys, breakerd, gevent\n"
             "service = breakerd.Client(sys.argv[1]).service('payments')\n"
-            "tasks = [gevent.spawn(lambda: sum(range(100_000)) and attempt(service)) for _ in range(200)]\n"
+            "def attempt():\n"
+            "    sum(range(100_000))\n"
+            "    try: return service.acquire()\n"
+            "    except breakerd.Rejected: return None\n"
+            "tasks = [gevent.spawn(attempt) for _ in range(200)]\n"
             "print(sum(task.get() is not None for task in tasks))"
         )
         command = [sys.executable, "-c", program, self.agent("max_concurrent: 5").socket]
         self.assertEqual(subprocess.check_output(command, cwd=ROOT, text=True, timeout=PATIENCE), "5\n")
+
+
+class Load(Bursts, Stage):
+    """Clients with the default deadline. A call that the agent may refuse waits for it however long it takes."""
+
+    windows = WIDE | {"breakerd.client": {"PATIENCE": PATIENCE, "GRACE": PATIENCE}}
+    prelude = WIDEN + "import breakerd; breakerd.client.GRACE = PATIENCE\n"
+
+    def located(self, client, path):
+        service = client.service(path)
+        wait_for("the slot", lambda: [attempt(service)] and service.placed)
+        return service
+
+    def while_stopped(self, agent, service):
+        """Makes a call while the agent is stopped, but does not yet count as lost."""
+        attempt(service)
+        self.freeze(agent)
+        with mock.patch("breakerd.client.GRACE", session.GRACE):
+            permit = attempt(service)
+        agent.resume()
+        return permit
+
+    def test_a_loop_of_failures_waits_for_an_agent_that_is_briefly_stopped(self):
+        agent = self.agent("failure_threshold: 5, recovery_timeout: 10m")
+        service = self.located(self.client(agent, DEFAULT), "payments")
+        self.enterContext(mock.patch.object(session, "TURN_MAX", PATIENCE))
+        self.freeze(agent)
+        resume = threading.Timer(0.03, agent.resume)
+        resume.start()
+        calls = 0
+        while calls < 100 and (permit := attempt(service)):
+            permit.failure("connect")
+            calls += 1
+        resume.join()
+        self.assertLessEqual(calls, 20)
 
     def test_only_a_possible_probe_asks_the_agent(self):
         agent = self.agent("failure_threshold: 1, recovery_timeout: 10ms, success_threshold: 1, ramp: off")
@@ -133,20 +141,15 @@ class Load(Stage):
     def test_a_first_call_waits_for_a_stopped_agent_that_may_refuse_it(self):
         agent = self.agent()
         agent.ask("force-open", "payments")
-        self.addCleanup(agent.process.send_signal, signal.SIGCONT)
-
-        def first_call():
-            client = self.client(agent, DEFAULT)
-            self.located(client, "search")
-            agent.process.send_signal(signal.SIGSTOP)
-            began = time.monotonic()
-            resume = threading.Timer(0.5, agent.process.send_signal, [signal.SIGCONT])
-            resume.start()
+        client = self.client(agent, DEFAULT)
+        self.located(client, "search")
+        self.freeze(agent)
+        resume = threading.Timer(2 * session.GRACE, agent.resume)
+        resume.start()
+        with mock.patch("breakerd.client.GRACE", session.GRACE):
             permit = attempt(client.service("payments"))
-            resume.join()
-            return time.monotonic() - began < 0.9 and [permit]
-
-        self.assertEqual(wait_for("a pause within the agent's heartbeat", first_call), [None])
+        resume.join()
+        self.assertIsNone(permit)
 
     def test_a_delayed_agent_refuses_nothing_in_shadow_mode(self):
         agent = self.agent("enforce: 0%, failure_threshold: 1, recovery_timeout: 10ms")

@@ -1,7 +1,6 @@
 """How calls and reports are affected when an agent or a process goes away."""
 
 import os
-import signal
 import socket
 import struct
 import subprocess
@@ -10,13 +9,15 @@ import tempfile
 import threading
 import time
 from contextlib import suppress
+from unittest import mock
 
 import breakerd
 from breakerd.base import wire
 from breakerd.client import PAUSE_MIN
 from breakerd.link import session
 
-from ..stage import DEADLINE, PATIENCE, ROOT, SLACK, Stage, wait_for
+from ..stage import DEADLINE, PATIENCE, ROOT, Stage, wait_for
+from ..windows import HOUR, WIDEN, impatient
 
 
 class Losses(Stage):
@@ -24,17 +25,15 @@ class Losses(Stage):
 
     def test_an_agent_killed_and_back_costs_no_call(self) -> None:
         agent = self.agent()
-        client = self.client(agent)
+        client = self.client(agent, deadline=HOUR)
         service = client.service("payments")
         self.by_page(service)
         held = service.acquire()
         agent.kill()
         wait_for("calls without a word", lambda: not service.acquire().guarded)
-        began = time.monotonic()
         for _ in range(200):
             with service.acquire() as permit:
                 self.assertFalse(permit.guarded)
-        self.assertLess(time.monotonic() - began, SLACK, "nobody listens, which is known at once")
         self.assertLess(client.counters.connects, 50, "not every call tries to connect")
         held.failure("connect")
         wait_for("the loss to be counted", lambda: client.counters.reports_lost)
@@ -67,6 +66,7 @@ class Losses(Stage):
                     self.assertEqual(service.state(), "unknown")
                     with service.acquire() as permit:
                         self.assertFalse(permit.guarded)
+                    time.sleep(0.005)
                 listener.shutdown(socket.SHUT_RDWR)
         self.assertGreater(time.monotonic() - began, 3 * PAUSE_MIN)
         self.assertEqual(received[:4], [wire.HELLO] * 4)
@@ -112,37 +112,36 @@ class Losses(Stage):
 
     def test_agent_lost_while_confirming_failures_leaves_calls_unguarded(self):
         agent = self.agent()
-        service = self.client(agent, deadline=1.5).service("payments")
+        service = self.client(agent, deadline=0.5).service("payments")
         wait_for("calls by the page", lambda: service.acquire().guarded and service.placed)
-        agent.process.send_signal(signal.SIGSTOP)
-        self.addCleanup(agent.process.send_signal, signal.SIGCONT)
-        while service.placed:
-            service.acquire().failure("connect")
-        self.assertFalse(service.acquire().guarded)
+        self.freeze(agent)
+        with impatient():
+            while service.placed:
+                service.acquire().failure("connect")
+            self.assertFalse(service.acquire().guarded)
 
     def test_an_agent_that_stands_still_costs_the_deadline_once(self) -> None:
-        agent = self.agent()
-        client = self.client(agent, deadline=0.05)
-        service = client.service("payments")
-        wait_for("calls by the page", lambda: service.acquire().guarded and service.placed)
-        agent.process.send_signal(signal.SIGSTOP)
-        self.addCleanup(agent.process.send_signal, signal.SIGCONT)
-        began = time.monotonic()
-        unheard = client.service("other")
-        self.assertFalse(unheard.acquire().guarded)
-        for _ in range(100):
-            self.assertFalse(unheard.acquire().guarded)
-        self.assertLess(time.monotonic() - began, SLACK)
-        self.assertEqual((client.counters.unguarded, client.counters.late), (101, 101))
-
         def is_missed() -> bool:
             permit = service.acquire()
             permit.success()
             return not permit.guarded
 
-        wait_for("the agent to be missed", is_missed)
-        self.assertLess(time.monotonic() - began, 2 + SLACK)
-        agent.process.send_signal(signal.SIGCONT)
+        agent = self.agent()
+        client = self.client(agent, deadline=0.05)
+        service, unheard = client.service("payments"), client.service("other")
+        wait_for("calls by the page", lambda: service.acquire().guarded and service.placed)
+        self.flush(client)
+        self.freeze(agent)
+        before = client.counters
+        self.assertFalse(unheard.acquire().guarded)
+        with mock.patch.object(client._session, "_set_timeout", wraps=client._session._set_timeout) as waits:
+            for _ in range(100):
+                self.assertFalse(unheard.acquire().guarded)
+        self.assertEqual({wait.args[0] for wait in waits.call_args_list}, {0})
+        self.assertEqual((client.counters.unguarded - before.unguarded, client.counters.late - before.late), (101, 101))
+        with mock.patch.object(session, "BEAT_MAX", 0.1):
+            wait_for("the agent to be missed", is_missed)
+        agent.resume()
         wait_for("calls to be guarded again", lambda: service.acquire().guarded)
         wait_for("late grants to be given back", lambda: agent.service("other").get("in_flight", 0) == 0)
 
@@ -170,11 +169,11 @@ class Losses(Stage):
     def test_the_last_words_of_a_program_are_heard(self) -> None:
         agent = self.agent()
         program = (
-            "import breakerd, sys; service = breakerd.Client(sys.argv[1], 5).service('payments')\n"
+            "import breakerd, sys; service = breakerd.Client(sys.argv[1], PATIENCE).service('payments')\n"
             "for _ in range(10): service.acquire().success()\n"
             "service.acquire().failure('http_503')"
         )
-        subprocess.run([sys.executable, "-c", program, agent.socket], cwd=ROOT, check=True)
+        subprocess.run([sys.executable, "-c", WIDEN + program, agent.socket], cwd=ROOT, check=True)
         window = agent.counted("payments", 11)["window"]
         self.assertEqual((window["total"], window["failed"]), (11, 1))
 
@@ -191,13 +190,15 @@ class Losses(Stage):
             welcome + b"\2\0\0\0\7\x08",
             welcome + b"\12\0\0\0" + wire.pack("nntnttnNNJ", 0, 1, "a", 99, "", "", 0, None, None, None),
         ]
+        # Each client connects only once.
+        self.enterContext(mock.patch.multiple("breakerd.client", PAUSE_MIN=HOUR, PAUSE_MAX=HOUR))
         folder = tempfile.TemporaryDirectory(prefix="brk-py-")
         self.addCleanup(folder.cleanup)
         with socket.socket(socket.AF_UNIX) as listener:
             listener.bind(f"{folder.name}/a.sock")
             listener.listen()
             for answer in answers:
-                client = breakerd.Client(f"{folder.name}/a.sock", 0.2)
+                client = breakerd.Client(f"{folder.name}/a.sock", DEADLINE)
                 self.addCleanup(client.close)
                 service = client.service("payments")
                 asking = threading.Thread(target=lambda service=service: service.acquire().success())

@@ -2,7 +2,6 @@
 
 import json
 import os
-import time
 from contextlib import closing, suppress
 from unittest import mock
 
@@ -11,8 +10,9 @@ import openai
 import breakerd
 from breakerd.testing import FakeClient
 
+from ..silence import fall_silent, timeouts_await_silence
+from ..stage import PATIENCE, ROOT, Stage, wait_for
 from . import test_http
-from ..stage import ROOT, Stage, wait_for
 
 SECTION = (ROOT / "../../agent/docs/recipes.md").read_text().partition("## A model API")[2]
 RECIPE = SECTION.partition("```python")[2].partition("```")[0]
@@ -32,6 +32,7 @@ class Provider(test_http.Web):
         with suppress(ConnectionError):
             for step in steps:
                 if step == "stall":
+                    fall_silent(self.connection)
                     self.rfile.read(1)
                     return
                 event = {"error": {"message": "overloaded"}} if step == "error" else {"choices": [{"delta": {"content": step}}]}
@@ -73,7 +74,8 @@ class ModelRecipe(Stage):
         self.assertEqual((fake.outcomes(PRIMARY), fake.outcomes(BACKUP)), ([GOOD] * 10, []))
 
     def test_a_stall_counts_once_and_the_backup_answers(self):
-        answer = self.load(fake := FakeClient(), timeout=1)
+        self.enterContext(timeouts_await_silence())
+        answer = self.load(fake := FakeClient(), timeout=0.1)
         for _ in range(5):
             list(answer(["a"]))
         self.assertEqual(list(answer(["stall"])), ["b"])
@@ -82,10 +84,14 @@ class ModelRecipe(Stage):
     def test_error_events_trip_the_breaker_and_fail_its_probes(self):
         agent = self.agent("failure_threshold: 3, recovery_timeout: 200ms, success_threshold: 1, ramp: off")
         client = self.client(agent)
-        answer, states, until = self.load(client), [], time.monotonic() + 1.5
-        while time.monotonic() < until or len(states) < 10:
+        answer, states = self.load(client), []
+
+        def has_failed_two_probes():
             self.assertEqual(list(answer(["error"])), ["b"])
-            client.flush()
+            client.flush(PATIENCE)
             states.append(client.service(PRIMARY).state())
-        self.assertNotIn("closed", states[3:])
+            return agent.history(PRIMARY, "failed")[0] >= 3 + 2
+
+        wait_for("two probes", has_failed_two_probes)
+        self.assertNotIn("closed", states[2:])
         wait_for("the recovery", lambda: list(answer(["a"])) == ["a"])

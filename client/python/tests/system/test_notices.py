@@ -4,14 +4,13 @@ import os
 import subprocess
 import sys
 import threading
-import time
 from unittest import mock
 
 import breakerd
 from breakerd.call import page
 from breakerd.link import reporter
 
-from ..stage import ROOT, Stage, wait_for
+from ..stage import PATIENCE, ROOT, Stage, wait_for
 
 # Runs a command with an empty /run, so that it cannot find the machine's agent at the system socket. Needs root.
 WITHOUT_SYSTEM_AGENT = ["unshare", "--mount", "sh", "-c", 'mount -t tmpfs tmpfs /run && exec "$0" "$@"']
@@ -71,7 +70,7 @@ class Strangers(Stage):
         directory = agent.folder / "breakerd-65534"
         directory.mkdir()
         os.link(agent.socket, directory / "agent.sock")
-        program = "import breakerd; print(breakerd.Client(deadline=5).service('payments').acquire().guarded)"
+        program = f"import breakerd; print(breakerd.Client(deadline={PATIENCE}).service('payments').acquire().guarded)"
         places = {"XDG_RUNTIME_DIR": "", "TMPDIR": str(agent.folder), "BREAKERD_SOCKET": ""}
         for owner, guarded in ((0, "True\n"), (64_321, "False\n")):
             os.chown(directory, owner, -1)
@@ -104,24 +103,12 @@ class Quiet(Stage):
             agent.counted("payments", first + 1)
             wait_for("the thread to sleep again", lambda: waits[-1] is None)
 
-    def test_times_are_right_where_the_clocks_are_apart(self) -> None:
-        words = memoryview(bytearray(8 * 10)).cast("Q")
-        now = time.monotonic_ns()
-        for agents_clock in (0, now, now + 500_000_000, now + 10**15, 10**9):
-            words[page.PAGE_CLOCK] = agents_clock
-            words[9] = (agents_clock if abs(agents_clock - now) > 10**10 and agents_clock else now) + 24 * 10**9
-            seconds = page.seconds_until(words, 8)
-            assert seconds is not None
-            self.assertTrue(23 < seconds <= 24, (agents_clock, seconds))
-        words[9] = 0
-        self.assertIsNone(page.seconds_until(words, 8))
-
 
 class Reasons(Stage):
     """Refusals by the page, with reasons fetched from the agent."""
 
     def test_it_is_asked_once_for_each_refusal(self) -> None:
-        agent = self.agent("failure_threshold: 1, recovery_timeout: 1m")
+        agent = self.agent("failure_threshold: 1, recovery_timeout: 10m")
         client = self.client(agent)
         service = client.service("payments")
         self.by_page(service)

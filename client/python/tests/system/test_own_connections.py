@@ -16,6 +16,7 @@ from breakerd_httpx import guard
 from breakerd_requests import BreakerAdapter
 
 from ..comparison import Handler, Server
+from ..silence import fall_silent, timeouts_await_silence
 from ..stage import PATIENCE, Stage, wait_for
 
 
@@ -35,6 +36,7 @@ class Forgetful(Handler):
 
 
 class OwnConnections(Stage):
+    is_adaptive = True
     earlier = 0
 
     def setUp(self):
@@ -46,7 +48,10 @@ class OwnConnections(Stage):
 
     def callers(self, client, **options):
         """Yields a function of each synchronous client that gets a path. Every kept connection counts as idle."""
-        session, http = requests.Session(), guard(httpx.Client(trust_env=False), client, lambda _: "web", **options)
+        session, http = (
+            requests.Session(),
+            guard(httpx.Client(timeout=PATIENCE, trust_env=False), client, lambda _: "web", **options),
+        )
         session.trust_env = False
         session.mount("http://", BreakerAdapter(client, lambda _: "web", **options))
         with mock.patch("breakerd.http.idleness.IDLE", 0), mock.patch("breakerd_requests.watching.IDLE", 0), session, http:
@@ -89,8 +94,9 @@ class OwnConnections(Stage):
             async with guard(plain, self.fake, lambda request: "other" if request.url.path == "/held" else "web") as http:
                 held = asyncio.ensure_future(http.get(f"{self.server.url}/held"))
                 await asyncio.to_thread(wait_for, "the request", lambda: self.server.seen)
-                with self.assertRaises(TimeoutError), self.fake.service("web").acquire():
-                    await asyncio.wait_for(http.get(self.server.url), 0.2)
+                with self.assertRaises(TimeoutError), self.fake.service("web").acquire(), timeouts_await_silence():
+                    fall_silent()
+                    await asyncio.wait_for(http.get(self.server.url), 0.05)
                 held.cancel()
 
         asyncio.run(wait_behind())
@@ -101,6 +107,7 @@ class OwnConnections(Stage):
             with contextlib.suppress(breakerd.Rejected):
                 return session.get(self.server.url + path).status_code
 
+        self.hide_hangs()
         client, session = breakerd.Client(self.agent().socket, PATIENCE, workers=4), requests.Session()
         self.addCleanup(client.close)
         session.trust_env = False

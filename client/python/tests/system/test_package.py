@@ -6,6 +6,7 @@ import subprocess
 import sys
 
 from ..stage import PATIENCE, ROOT, Stage
+from ..windows import WIDEN
 
 
 class Package(Stage):
@@ -17,7 +18,7 @@ class Package(Stage):
         # Only the port changes, to one that this test holds and that refuses connections.
         with socket.socket() as held:
             held.bind(("127.0.0.1", 0))
-            command = [sys.executable, "-c", example.replace(":9000", f":{held.getsockname()[1]}")]
+            command = [sys.executable, "-c", WIDEN + example.replace(":9000", f":{held.getsockname()[1]}")]
             ended = subprocess.run(command, cwd=ROOT, env=environment, capture_output=True, text=True, timeout=PATIENCE)
         self.assertEqual(ended.returncode, 0, ended.stderr)
         self.assertRegex(ended.stdout, "^failed: .*refused")

@@ -18,13 +18,16 @@ from breakerd.call.reading import Reading
 from breakerd.pool import origins, pool, reserve, servers, sizes
 
 from ..stage import DEADLINE, PATIENCE, PROGRAM, ROOT, Stage, wait_for
+from ..windows import WIDEN
 
-FORKING = """
+FORKING = (
+    WIDEN
+    + """
 import os, types, sys, breakerd
 from breakerd import gunicorn
 sys.modules["gunicorn.workers.sync"] = types.SimpleNamespace(SyncWorker=object)
 master = types.SimpleNamespace(pid=os.getpid(), num_workers=3)
-pay, inner = map(breakerd.Client(deadline=5).service, ("pay", "inner"))
+pay, inner = map(breakerd.Client(deadline=PATIENCE).service, ("pay", "inner"))
 pay.call(int)
 decided, ended = os.pipe(), os.pipe()
 for _ in range(3):
@@ -42,11 +45,15 @@ for _ in range(3):
         os._exit(len(os.read(ended[0], 1)))
     print(os.read(decided[0], 100).decode())
 """
+)
 
 
 class Pools(Stage):
+    is_adaptive = True
+
     def start(self, path: object = "/nonexistent", patience: float = 0) -> None:
         """Creates a pool of four workers, and a service that usually holds one."""
+        self.hide_hangs()
         for patch in (
             mock.patch.multiple(reserve, PATIENCE_MIN=int(patience * 1e9), PATIENCE_FACTOR=0, SLOW_MIN=int(PATIENCE * 1e9)),
             mock.patch.dict(pool._pools, clear=True),
@@ -337,7 +344,7 @@ class Pools(Stage):
             self.addCleanup(drill.wait)
             self.addCleanup(drill.kill)
             wait_for("a delayed call", is_interrupted)
-        self.assertTrue(self.caller.flush(PATIENCE))
+        self.flush(self.caller)
         self.assertEqual([use["held"] for use in agent.service("pay")["workers"]], [0])
 
     def test_an_invalid_variable_is_logged_once_and_ignored(self) -> None:

@@ -7,12 +7,17 @@ import sys
 from pathlib import Path
 
 import breakerd
+from breakerd.link import session
 
-from ..stage import DEADLINE, ROOT, Stage, wait_for
+from ..stage import DEADLINE, PATIENCE, ROOT, Stage, wait_for
+from ..windows import WIDEN, widen
 
 
 def job(socket: Path, good_calls: int, leaves: bool = False) -> None:
     """Some good calls and a failure, which is the last that this process does."""
+    widen()
+    # A failure is left to the reporting thread if that holds the connection for longer.
+    session.TURN_MAX = PATIENCE
     service = breakerd.Client(socket, DEADLINE).service("payments")
     for _ in range(good_calls):
         service.acquire().success()
@@ -59,8 +64,8 @@ class Processes(Stage):
             "def last():\n"
             "    for _ in range(3): service.acquire().failure('http_503')\n"
             "atexit.register(last)\n"  # Before that of breakerd, and so run after it.
-            "import breakerd\n"
-            "service = breakerd.Client(sys.argv[1], 5).service('payments')\n"
+            f"{WIDEN}import breakerd\n"
+            "service = breakerd.Client(sys.argv[1], PATIENCE).service('payments')\n"
             "thread = threading.Thread(target=lambda: service.acquire().success(), daemon=True)\n"
             "thread.start()\n"
             "thread.join()"
@@ -70,13 +75,13 @@ class Processes(Stage):
         self.assertEqual(agent.counted("payments", 4)["window"]["failed"], 3)
 
     def test_calls_of_a_killed_worker_are_heard_of(self) -> None:
-        agent = self.agent("recovery_timeout: 1m")
+        agent = self.agent("recovery_timeout: 10m")
         program = (
-            "import sys, time, breakerd\n"
+            f"{WIDEN}import sys, time, breakerd\n"
             "from breakerd.call import page\n"
             "from breakerd.link import tallies\n"
             "page.MOMENT, tallies.WAITING_MIN = 10**7, 6 * 10**8\n"
-            "client = breakerd.Client(sys.argv[1], 5)\n"
+            "client = breakerd.Client(sys.argv[1], PATIENCE)\n"
             "service = client.service('payments')\n"
             "while service.placed is None: service.acquire().success()\n"
             "hanging = [service.acquire() for _ in range(10)]\n"

@@ -2,7 +2,6 @@
 
 import asyncio
 import contextvars
-import unittest
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
 from unittest import mock
@@ -11,12 +10,11 @@ import httpx
 
 import breakerd
 from breakerd.base import wire
-from breakerd.pool import progress
-from breakerd.testing import FakeClient
 from breakerd_httpx import guard
 
+from ..logic.test_progress import answer, levels
 from ..stage import wait_for
-from .test_rejections import attempt
+from .test_rejections import attempt, begin_ramp
 from .test_wait import WaitStage
 
 
@@ -28,19 +26,9 @@ def is_allowed(call: Callable[..., object], *args: object) -> bool:
     return True
 
 
-def levels(client: breakerd.Client, path: str) -> int:
-    """Counts a call, and returns the levels that it would send."""
-    found = progress.current_request().begin(client, path).progress(path)
-    return found.levels if found else 0
-
-
-async def answer(*_: object) -> None:
-    await asyncio.sleep(0)
-
-
 class WithAgent(WaitStage):
     def trip(self, policy: str = "success_threshold: 5") -> None:
-        self.start(f"failure_threshold: 1, recovery_timeout: 1s, adaptive_concurrency: off, {policy}")
+        self.start(f"failure_threshold: 1, recovery_timeout: 100ms, {policy}")
         self.by_page(self.plain)
         self.plain.acquire().failure("connect")
         wait_for("the trip", lambda: self.plain.state() != "closed")
@@ -122,10 +110,7 @@ class WithAgent(WaitStage):
     def test_a_ramp_allows_the_calls_beyond_its_share(self) -> None:
         self.trip("success_threshold: 1, ramp: {steps: [10%, 100%]}")
         with breakerd.request():
-            # Without demand, a ramp would allow all calls.
-            wait_for("a probe to be allowed", lambda: self.allowed(1))
-            self.begin()
-            wait_for("the ramp", lambda: self.plain.state() == "ramping")
+            begin_ramp(self.plain)
             # No ordinary call would be in the share.
             self.patch(mock.patch("breakerd.call.page.Tally.draws", return_value=False))
             self.assertEqual(self.allowed(50), 50)
@@ -162,53 +147,3 @@ class WithAgent(WaitStage):
                 self.host.ask("reset", "pay")
                 self.assertEqual((self.pay.call(int), self.waiting()), (0, 1))
                 self.caller.close()
-
-
-class Records(unittest.TestCase):
-    def setUp(self) -> None:
-        self.fake = FakeClient()
-        self.pay = self.fake.service("pay")
-
-    @breakerd.request()
-    def test_the_longest_prefix_of_the_same_client_counts(self) -> None:
-        with breakerd.request():
-            self.fake.service("a/b/c").call(int)
-        self.assertEqual([levels(self.fake, name) for name in ("a/b/c/d", "a/b/x", "a", "ab")], [3, 2, 1, 0])
-        self.assertEqual(levels(FakeClient(), "a"), 0)
-
-    @breakerd.request()
-    def test_the_answer_of_a_fallback_is_not_recorded(self) -> None:
-        self.pay.call(self.pay.guard(lambda: 1 / 0, fallback=int, on_failure=True))
-        self.assertEqual(levels(self.fake, "pay"), 0)
-
-    @breakerd.request()
-    def test_names_are_limited(self) -> None:
-        for number in range(257):
-            self.fake.service(str(number)).call(int)
-        self.assertEqual([levels(self.fake, name) for name in ("255", "256")], [1, 0])
-
-    @breakerd.request()
-    def test_the_time_counts_from_the_first_answer(self) -> None:
-        for second, expected in ((1, 1), (30, 1), (32, 0)):
-            with mock.patch.object(progress, "monotonic_ns", return_value=second * 10**9):
-                self.pay.call(int)
-                self.assertEqual(levels(self.fake, "pay"), expected)
-
-    def test_tasks_have_their_own_requests(self) -> None:
-        @breakerd.request()
-        async def serve(name: str) -> int:
-            async with breakerd.request():
-                await self.fake.service(name).call(answer)
-            await answer()
-            return levels(self.fake, "pay")
-
-        async def main() -> list[int]:
-            return await asyncio.gather(serve("pay"), serve("other"))
-
-        self.assertEqual(asyncio.run(main()), [1, 0])
-
-    def test_mistakes_are_refused(self) -> None:
-        block = breakerd.request()
-        self.assertRaises(TypeError, block, lambda: (yield))
-        with block:
-            self.assertRaises(RuntimeError, block.__enter__)

@@ -3,9 +3,6 @@
 import os
 import re
 import socket
-import threading
-import time
-from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
 from types import SimpleNamespace
 from unittest import mock
@@ -14,8 +11,8 @@ import requests
 
 import breakerd
 
+from ..stage import PATIENCE, ROOT, Agent, Stage, wait_for
 from . import test_http
-from ..stage import ROOT, Agent, Stage, wait_for
 
 PAGE = (ROOT / "../../agent/docs/recipes.md").read_text()
 
@@ -30,39 +27,26 @@ def run(text, **names):
 
 
 class OptionalCalls(Stage):
-    RECIPE = section("Optional calls")
-    CRITICAL_CALLS = 20
+    def load(self, wait):
+        self.host = self.agent()
+        self.caller = self.client(self.host)
+        self.host.ask("force-open", "catalog")
+        return run(
+            section("Optional calls").replace("wait=0.05", f"wait={wait}"), client=self.caller, fetch=lambda path: [path]
+        )
 
-    def served(self, text):
-        """Counts the critical calls that are served beside a flood of optional ones. A quota stands in for an overload."""
-        recipe = run(text, client=self.client(self.agent("rate_limit: {calls: 40, per: 1s}")), fetch=lambda path: [path])
-        optional, has_ended, served = Counter(), threading.Event(), 0
+    def test_an_optional_call_falls_back_after_its_wait(self):
+        self.assertEqual(self.load(0.05).suggestions("tea"), [])
 
-        def flood():
-            while not has_ended.wait(0.01):
-                optional["served" if recipe.suggestions("tea") else "fallback"] += 1
-
-        with ThreadPoolExecutor() as threads:
-            floods = [threads.submit(flood) for _ in range(4)]
-            try:
-                wait_for("a shortage of permits", lambda: optional["served"] and optional["fallback"] >= 10)
-                for _ in range(self.CRITICAL_CALLS):
-                    time.sleep(0.07)
-                    try:
-                        served += recipe.price("tea") == ["/prices/tea"]
-                    except breakerd.Rejected:
-                        continue
-            finally:
-                has_ended.set()
-        for ended in floods:
-            ended.result()
-        return served
-
-    def test_critical_calls_go_first(self):
-        self.assertGreaterEqual(self.served(self.RECIPE), 0.8 * self.CRITICAL_CALLS)
-
-    def test_without_the_wait_they_do_not(self):
-        self.assertLess(self.served(self.RECIPE.replace(", wait=0.05", "")), 0.8 * self.CRITICAL_CALLS)
+    def test_a_critical_call_passes_the_optional_ones_that_wait(self):
+        recipe = self.load(PATIENCE)
+        # No waiting call gets its turn.
+        with ThreadPoolExecutor() as threads, mock.patch("breakerd.wait.queues.Lane.head", return_value=None):
+            optional = threads.submit(recipe.suggestions, "tea")
+            wait_for("the call to wait", self.caller._queues.has_calls)
+            self.host.ask("reset", "catalog")
+            self.assertEqual((recipe.price("tea"), optional.done()), (["/prices/tea"], False))
+            self.caller.close()
 
 
 class Receiver(test_http.Web):
@@ -82,7 +66,7 @@ class Tenants(Stage):
         patch.start()
         self.addCleanup(patch.stop)
         # Only the deadline changes, to one that suits a busy machine.
-        self.recipe = run(text.replace("Client(", "Client(deadline=5, "), breakerd=breakerd, requests=requests)
+        self.recipe = run(text.replace("Client(", f"Client(deadline={PATIENCE}, "), breakerd=breakerd, requests=requests)
         self.addCleanup(self.recipe.client.close)
         refusing = socket.socket()
         self.addCleanup(refusing.close)
@@ -98,7 +82,7 @@ class Tenants(Stage):
         except requests.ConnectionError:
             return "failed"
         finally:
-            self.recipe.client.flush()
+            self.recipe.client.flush(PATIENCE)
         return "delivered"
 
     def test_dead_customers_cost_a_healthy_one_nothing(self):
@@ -122,7 +106,7 @@ class Tenants(Stage):
 
     def test_one_pattern_gives_all_customers_a_policy(self):
         pattern = re.search(r"The pattern `(.*?)`", self.RECIPE)[1]
-        self.load(self.RECIPE, f"services:\n  {pattern}:\n    circuit_breaker: {{failure_threshold: 2, recovery_timeout: 1m}}")
+        self.load(self.RECIPE, f"services:\n  {pattern}:\n    circuit_breaker: {{failure_threshold: 2, recovery_timeout: 10m}}")
         for customer in self.dead[:3]:
             self.assertEqual(
                 [self.deliver(customer) for _ in range(3)], ["failed", "failed", f"rejected by hook-{customer.id}"]

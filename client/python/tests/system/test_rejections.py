@@ -1,13 +1,12 @@
 """The code and the retry hint of rejections that the library decides by itself."""
 
-import os
-import signal
-import time
+from contextlib import suppress
+from unittest import mock
 
 import breakerd
 from breakerd.testing import FakeClient
 
-from ..stage import Agent, Stage, wait_for
+from ..stage import PATIENCE, Agent, Stage, wait_for
 
 
 def attempt(service: breakerd.Service) -> breakerd.Rejected | None:
@@ -18,13 +17,25 @@ def attempt(service: breakerd.Service) -> breakerd.Rejected | None:
     return None
 
 
-def freeze(agent: Agent) -> None:
-    agent.process.send_signal(signal.SIGSTOP)
-    os.waitpid(agent.process.pid, os.WUNTRACED)
+def begin_ramp(service: breakerd.Service) -> None:
+    """Lets a tripped service recover by one probe."""
+
+    def probe() -> breakerd.Permit | None:
+        with suppress(breakerd.Rejected):
+            return service.acquire()
+        return None
+
+    permit = wait_for("a probe", probe)
+    # Without demand, a ramp would allow all calls. The agent averages it over at most eight seconds.
+    for _ in range(1_000):
+        attempt(service)
+    assert service._client.flush(PATIENCE)
+    permit.success()
+    wait_for("the ramp", lambda: service.state() == "ramping")
 
 
 class Rejections(Stage):
-    def tripped(self, policy: str, deadline: float = 5) -> tuple[Agent, breakerd.Service]:
+    def tripped(self, policy: str, deadline: float = PATIENCE) -> tuple[Agent, breakerd.Service]:
         agent = self.agent(f"failure_threshold: 1, success_threshold: 1, {policy}")
         client = self.client(agent, deadline)
         pay = client.service("pay")
@@ -39,32 +50,29 @@ class Rejections(Stage):
         return caught.exception
 
     def test_an_open_breaker_has_a_code_before_its_cause_arrives(self) -> None:
-        agent, pay = self.tripped("recovery_timeout: 60s", deadline=0.05)
-        freeze(agent)
+        agent, pay = self.tripped("recovery_timeout: 10m", deadline=0.05)
+        self.freeze(agent)
         self.assertEqual(self.rejection(pay).code, "breaker_open")
-        agent.process.send_signal(signal.SIGCONT)
+        agent.resume()
         wait_for("the cause", lambda: self.rejection(pay).code == "consecutive_failures")
 
     def test_a_call_beside_the_probe_has_a_code(self) -> None:
-        _, pay = self.tripped("recovery_timeout: 1s")
+        _, pay = self.tripped("recovery_timeout: 100ms")
         wait_for("a probe to be due", lambda: pay.state() == "half_open")
         with pay._probe_turn:
             self.assertEqual(self.rejection(pay).code, "not_our_probe")
 
     def test_a_call_outside_the_share_of_a_ramp_has_a_code(self) -> None:
-        _, pay = self.tripped("recovery_timeout: 1s, ramp: {steps: [10%, 100%]}")
-        # Without demand, a ramp would allow all calls.
-        wait_for("a probe to be allowed", lambda: attempt(pay) is None)
-        pay.acquire().success()
-        wait_for("the ramp", lambda: pay.state() == "ramping")
+        _, pay = self.tripped("recovery_timeout: 100ms, ramp: {steps: [10%, 100%]}")
+        begin_ramp(pay)
         self.assertEqual({rejected.code for _ in range(50) if (rejected := attempt(pay))}, {"ramping"})
 
     def test_the_end_of_the_hint_asks_the_agent_before_the_page_changes(self) -> None:
-        agent, pay = self.tripped("recovery_timeout: 2s", deadline=0.05)
-        time.sleep(max((self.rejection(pay).retry_after or 0) - 0.3, 0))
-        freeze(agent)
-        time.sleep(self.rejection(pay).retry_after or 0)
-        self.assertEqual(self.rejection(pay).code, "unconfirmed")
+        agent, pay = self.tripped("recovery_timeout: 10m", deadline=0.05)
+        self.freeze(agent)
+        self.assertNotEqual(self.rejection(pay).code, "unconfirmed")
+        with mock.patch("breakerd.service.seconds_until", return_value=0):
+            self.assertEqual(self.rejection(pay).code, "unconfirmed")
 
     def test_the_test_double_has_a_code(self) -> None:
         client = FakeClient()

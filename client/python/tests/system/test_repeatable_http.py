@@ -13,9 +13,9 @@ import breakerd_requests
 from breakerd.balance import upstreams
 from breakerd.repeat import lateness
 
+from ..logic.test_repeatable import SUCCESS, make_prompt
 from ..pods import A, B, PodStage, for_each_client
 from ..stage import PATIENCE, wait_for
-from .test_repeatable import SUCCESS, make_prompt
 
 FAILED = ("failure", "http_500")
 

@@ -3,7 +3,6 @@
 import asyncio
 import io
 import os
-import weakref
 
 import httpx
 import requests
@@ -14,6 +13,7 @@ from breakerd_httpx import guard
 
 from ..comparison import copied
 from ..pods import A, PodStage, for_each_client
+from ..silence import timeouts_await_silence
 from ..stage import wait_for
 
 
@@ -30,7 +30,8 @@ class Retiring:
         http = self.caller()
         for path in ("hang", "stall"):
             before = self.connections(http, 200)
-            with self.assertRaises(requests.RequestException if self.library is requests else self.library.TimeoutException):
+            error = requests.RequestException if self.library is requests else self.library.TimeoutException
+            with self.assertRaises(error), timeouts_await_silence():
                 self.get(http, path, timeout=0.05)
             self.assertNotEqual(self.connections(http, 200), before)
 
@@ -75,6 +76,8 @@ class Multiplexing:
 
 class Cancelling:
     def test_a_cancellation_retires_only_beyond_the_baseline(self):
+        # A further connection might open before or after the cancellation.
+        self.patch("breakerd_httpx.lanes", LANES_MAX=1)
         http = self.caller()
         self.get(http)
         for is_hang in (False, True):
@@ -116,27 +119,6 @@ class Adapters(PodStage):
             with self.assertLogs("breakerd") as logs:
                 self.assertEqual([self.get(http).status_code for _ in "12"], [500, 500])
             self.assertEqual(len(logs.output), 1)
-
-    def test_tokens_return_with_time(self):
-        self.patch(upstreams, monotonic=lambda: now)
-        now = 0
-        upstream = upstreams.Upstream("api.test", 443)
-        for now, tokens in ((0, 10), (1, 3), (100, 10)):
-            self.assertEqual(sum(upstream.spend_token() for _ in range(20)), tokens, now)
-
-    def test_a_hang_is_twice_the_slowest_recent_success(self):
-        upstream = upstreams.Upstream("api.test", 443)
-        for success_us, hang_us in ((0, 250_000), (1_000, 50_000), (400_000, 800_000)):
-            upstream.note_success(success_us)
-            self.assertEqual((upstream.is_hang(hang_us - 1), upstream.is_hang(hang_us)), (False, True))
-
-    def test_surplus_and_idle_names_are_forgotten(self):
-        names = upstreams.Upstreams()
-        kept = [weakref.ref(names.opening("a", port)) for port in range(upstreams.UPSTREAMS_MAX + 1)]
-        self.assertEqual([bool(each()) for each in kept[:2]], [False, True])
-        self.patch(upstreams, IDLE_MAX=0)
-        names.opening("b", 1)
-        self.assertFalse(any(each() for each in kept))
 
 
 globals().update(for_each_client(Retiring))

@@ -14,11 +14,11 @@ from .test_http import Http
 
 
 class Limited(BaseHTTPRequestHandler):
-    """Asks every caller to wait for 50 s."""
+    """Asks every caller to wait for 500 s."""
 
     def do_GET(self) -> None:
         self.send_response(503)
-        self.send_header("Retry-After", "50")
+        self.send_header("Retry-After", "500")
         self.send_header("Content-Length", "0")
         self.end_headers()
 
@@ -49,22 +49,22 @@ class RetryAfter(Http):
             plain.get(url).raise_for_status()
         with suppress(urllib.error.HTTPError):
             client.service("urllib").call(lambda: urllib.request.build_opener(urllib.request.ProxyHandler({})).open(url))
-        client.service("answered").acquire().answered(503, {"retry-after": "50"})
+        client.service("answered").acquire().answered(503, {"retry-after": "500"})
         for name in ("adapter", "transport", "returned", "raised", "urllib", "answered"):
             wait_for(f"{name} to open", lambda name=name: agent.service(name)["state"] == "open")
-            self.assertTrue(30_000 < agent.service(name)["retry_after_ms"] <= 55_000, name)
+            self.assertTrue(300_000 < agent.service(name)["retry_after_ms"] <= 550_000, name)
 
     def test_a_throttled_call_can_give_the_wait(self) -> None:
         service = self.client(self.agent("recovery_mode: adaptive, recovery_timeout: 10m")).service("store")
 
         def refusal() -> breakerd.Rejected | None:
             try:
-                service.acquire().throttled(retry_after=50)
+                service.acquire().throttled(retry_after=500)
             except breakerd.Rejected as rejected:
                 return rejected
             return None
 
-        self.assertTrue(30 < wait_for("a refusal", refusal).retry_after <= 55)
+        self.assertTrue(300 < wait_for("a refusal", refusal).retry_after <= 550)
 
     def test_seconds_and_dates_are_read_and_anything_else_is_not(self) -> None:
         def wait(value: str, kind: str = "http_429") -> tuple[str, ...]:

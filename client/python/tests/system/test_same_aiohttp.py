@@ -12,8 +12,9 @@ from aiohttp import web
 from breakerd.call import downloads
 from breakerd_aiohttp import BreakerConnector, BreakerMiddleware
 
-from ..comparison import Comparison, Handler, broken_source, cancelled
+from ..comparison import BRIEF, BufferedHandler, Comparison, broken_source, cancelled
 from ..pods import Pods, tls_context
+from ..silence import timeouts_await_silence
 from ..stage import PATIENCE
 
 
@@ -34,6 +35,14 @@ def read(use, path):
     async def case(http):
         async with http.get(path) as got:
             return await use(got)
+
+    return case
+
+
+def timing_out(path, **timeout):
+    async def case(http):
+        with timeouts_await_silence():
+            return await send("GET", path, timeout=aiohttp.ClientTimeout(**timeout))(http)
 
     return case
 
@@ -124,21 +133,6 @@ class OwnResponse(aiohttp.ClientResponse):
         return (await super().read()).upper()
 
 
-class BufferedHandler(Handler):
-    """Sends a body with its headers. aiohttp keeps a redirect's connection only if the body has arrived."""
-
-    wbufsize = -1
-
-    def handle_expect_100(self):
-        super().handle_expect_100()
-        self.wfile.flush()
-        return True
-
-    def do_CONNECT(self):
-        self.path = "/502"
-        self.answer()
-
-
 class Loopback(aiohttp.abc.AbstractResolver):
     async def resolve(self, host, port=0, **_):
         ip = "127.0.0.2" if host.endswith(".test") else "127.0.0.1"
@@ -195,9 +189,9 @@ class Plain(Comparison):
             "broken lines": (read(lines, "broken-chunks"), "failure"),
             "never read": (read(lambda _: asyncio.sleep(0), "stall"), "success"),
             "session closed before the body": (drop, "success"),
-            "total": (send("GET", "hang", timeout=aiohttp.ClientTimeout(0.5)), "timeout"),
-            "total in the body": (send("GET", "stall", timeout=aiohttp.ClientTimeout(0.5)), "timeout"),
-            "sock_read in the body": (send("GET", "stall", timeout=aiohttp.ClientTimeout(sock_read=0.3)), "timeout"),
+            "total": (timing_out("hang", total=BRIEF), "timeout"),
+            "total in the body": (timing_out("stall", total=BRIEF), "timeout"),
+            "sock_read in the body": (timing_out("stall", sock_read=BRIEF), "timeout"),
             "cancelled request": (cancel_request(self.server), "abandoned"),
             "cancelled upload": (cancel_upload, ""),
             "cancelled download": (cancel_download, "success"),

@@ -24,7 +24,7 @@ import breakerd
 from breakerd.call import downloads, reading
 from breakerd.testing import FakeClient
 
-from ..comparison import Comparison, Table, broken_source, cancelled, entered
+from ..comparison import BufferedHandler, Comparison, Table, broken_source, cancelled, entered
 from ..stage import PATIENCE, wait_for
 
 VARIABLE = contextvars.ContextVar("variable", default=0)
@@ -185,6 +185,7 @@ class SameGuard(Comparison):
             async with aiohttp.ClientSession(self.server.url) as http:
                 return await case(guard_of(client)(http.get))
 
+        self.server.RequestHandlerClass = BufferedHandler
         for read in (read_entered, read_awaited):
             self.compare(downloads_by(read), run)
 

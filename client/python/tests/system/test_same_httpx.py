@@ -13,7 +13,9 @@ from breakerd.call import reading
 from breakerd.testing import FakeClient
 from breakerd_httpx import guard
 
-from ..comparison import Comparison, Table, broken_source, cancelled, entered
+from ..comparison import BRIEF, Comparison, Table, broken_source, cancelled, entered
+from ..silence import timeouts_await_silence
+from ..stage import PATIENCE
 
 
 def summary(got: httpx.Response) -> object:
@@ -88,7 +90,7 @@ BOTH: Table = {
     "invalid scheme": (send("GET", "ftp://127.0.0.1"), ""),
     "404": (send("GET", "404"), "ignored"),
     "503": (send("GET", "503"), "failure"),
-    "hang": (send("GET", "hang", timeout=httpx.Timeout(20, read=0.05)), "timeout"),
+    "hang": (send("GET", "hang", timeout=httpx.Timeout(PATIENCE, read=0.05)), "timeout"),
     "broken body": (send("GET", "broken"), "failure"),
     "broken chunks": (send("GET", "broken-chunks"), "failure"),
 }
@@ -118,7 +120,7 @@ ASYNC: Table = BOTH | {
 
 class SameHttpx(Comparison):
     def http(self, kind: Any, client: breakerd.Client | None) -> Any:
-        http = kind(base_url=self.server.url, trust_env=False, verify=False)
+        http = kind(base_url=self.server.url, timeout=PATIENCE, trust_env=False, verify=False)
         return guard(http, client, lambda _: "web") if client else http
 
     def run_case(self, case: Any, client: breakerd.Client | None) -> Any:
@@ -134,7 +136,8 @@ class SameHttpx(Comparison):
             self.compare(ASYNC, self.run_async, policy)
 
     def test_the_policys_timeout_limits_the_call_but_not_a_returned_body(self) -> None:
-        client = self.client(self.agent("timeout: 1s"))
+        self.enterContext(timeouts_await_silence())
+        client = self.client(self.agent(f"timeout: {BRIEF * 1000:.0f}ms"))
         self.assertRaises(httpx.ReadTimeout, self.run_case, send("GET", "hang", timeout=None), client)
         self.assertEqual(self.run_case(read(lambda got: got.read()[-1:], "pause"), client), b"!")
 

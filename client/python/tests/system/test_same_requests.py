@@ -13,7 +13,9 @@ import breakerd
 from breakerd.testing import FakeClient
 from breakerd_requests import BreakerAdapter
 
-from ..comparison import Comparison, Table, broken_source, copied, entered
+from ..comparison import BRIEF, Comparison, Table, broken_source, copied, entered
+from ..silence import timeouts_await_silence
+from ..stage import PATIENCE
 
 
 def web(_request: object) -> str:
@@ -63,8 +65,8 @@ TABLE: Table = {
     "broken generator": (send("POST", data=broken_source), ""),
     "broken file": (send("POST", data=BrokenFile), ""),
     "no redirect": (send("GET", "302", allow_redirects=False), "success"),
-    "two timeouts": (send("GET", timeout=(20, None)), "success"),
-    "timeout object": (read(lambda got: got.content, timeout=urllib3.Timeout(connect=20)), "success"),
+    "two timeouts": (send("GET", timeout=(PATIENCE, None)), "success"),
+    "timeout object": (read(lambda got: got.content, timeout=urllib3.Timeout(connect=PATIENCE)), "success"),
     "invalid timeout": (send("GET", timeout=0), ""),
     "invalid header": (send("GET", headers={"X": "€"}), ""),
     "prepared": (lambda http, url: http.send(requests.Request("PUT", url, data="a").prepare()).text, "success"),
@@ -74,7 +76,7 @@ TABLE: Table = {
     "reused connection": (lambda http, url: [http.get(url).text for _ in range(2)], "success success"),
     "404": (read(requests.Response.raise_for_status, "404"), "ignored"),
     "503": (send("GET", "503"), "failure"),
-    "hang": (send("GET", "hang", timeout=(20, 0.05)), "timeout"),
+    "hang": (send("GET", "hang", timeout=(PATIENCE, 0.05)), "timeout"),
     "broken body": (send("GET", "broken"), "failure"),
     "broken chunks": (send("GET", "broken-chunks"), "failure"),
     "iter_content": (read(lambda got: list(got.iter_content(3)), "chunks"), "success"),
@@ -109,9 +111,10 @@ class SameRequests(Comparison):
         self.compare(TABLE, self.run_case, "max_concurrent: 1, timeout: 1m")
 
     def test_the_policys_timeout_limits_the_call_but_not_a_returned_body(self) -> None:
-        client = self.client(self.agent("timeout: 1s"))
-        with self.assertRaisesRegex(requests.ReadTimeout, r"timeout=1\.0"):
-            self.run_case(send("GET", "hang", timeout=20), client)
+        self.enterContext(timeouts_await_silence())
+        client = self.client(self.agent(f"timeout: {BRIEF * 1000:.0f}ms"))
+        with self.assertRaisesRegex(requests.ReadTimeout, f"timeout={BRIEF}"):
+            self.run_case(send("GET", "hang", timeout=PATIENCE), client)
         self.assertEqual(self.run_case(read(lambda got: got.content[-1:], "pause"), client), b"!")
 
     def test_a_pickled_session_stays_guarded(self) -> None:

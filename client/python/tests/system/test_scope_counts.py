@@ -41,8 +41,11 @@ async def cancel(tasks: list[asyncio.Task]) -> None:
 
 
 class ScopeCounts(Stage):
+    is_adaptive = True
+
     def start(self, workers: int | None, *names: str) -> list[breakerd.Service]:
         """Returns healthy services whose calls take the fast path."""
+        self.hide_hangs()
         for patch in (
             mock.patch.multiple(reserve, PATIENCE_MIN=int(2 * PATIENCE * 1e9), PATIENCE_FACTOR=0, SLOW_MIN=int(PATIENCE * 1e9)),
             mock.patch.dict(pool._pools, clear=True),

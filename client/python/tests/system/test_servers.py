@@ -9,12 +9,16 @@ import tempfile
 from pathlib import Path
 
 from ..stage import PATIENCE, ROOT, Stage, wait_for
+from ..windows import WIDEN
 
-APPLICATION = """
+APPLICATION = (
+    WIDEN
+    + """
 import asyncio, os, threading, time, breakerd
 from concurrent.futures import ThreadPoolExecutor
-client = breakerd.Client(deadline=5)
+client = breakerd.Client(deadline=PATIENCE)
 pay = client.service("pay")
+breakerd.pool.reserve.TASK_PATIENCE = int(PATIENCE * 1e9)
 
 def log(word):
     with open("log", "a") as file:
@@ -23,7 +27,7 @@ def log(word):
 def hang():
     log("sent")
     while not os.path.exists("release"):
-        time.sleep(0.02)
+        time.sleep(0.1)
 
 async def hang_async():
     await asyncio.to_thread(hang)
@@ -41,7 +45,9 @@ def detach():
     began.wait()
 
 VIEWS = {
-    "warm": lambda: [pay.call(int) for _ in range(30)] and client.flush(5),
+    "warm": lambda: [pay.call(int) for _ in range(30)] and client.flush(PATIENCE),
+    # From ten answers on, the agent would also reject calls once the first have hung for some seconds.
+    "begin": lambda: [pay.call(int) for _ in range(9)] and client.flush(PATIENCE),
     "hang": lambda: pay.call(hang),
     "slow": lambda: pay.call(time.sleep, 1),
     "async": lambda: asyncio.run(gather()),
@@ -62,6 +68,7 @@ def application(environ, start_response):
     start_response("200 OK", [])
     return []
 """
+)
 HOOKS = "from breakerd.gunicorn import nworkers_changed, post_fork\ndef post_fork(server, worker): pass\n"
 TASKS = """
 import celery, sys, threading, time, shop
@@ -81,6 +88,8 @@ app.worker_main(["worker", "--concurrency=4", "--without-mingle", "--pool", sys.
 
 
 class Servers(Stage):
+    is_adaptive = True
+
     def start(self, *command, listener=None):
         folder = tempfile.TemporaryDirectory()
         self.addCleanup(folder.cleanup)
@@ -108,7 +117,7 @@ class Servers(Stage):
                 "uwsgi": ["-c", "import pyuwsgi; pyuwsgi.run()", "--http-socket", address, "--module", "shop", "--master"],
             }
             self.start(*commands[program], *options, listener=listener)
-        self.request("warm", done=1)
+        self.request("begin", done=1)
 
     def logged(self):
         return (self.home / "log").read_text().split()

@@ -6,10 +6,18 @@ from concurrent.futures import ThreadPoolExecutor, wait
 import breakerd
 
 from ..stage import DEADLINE, PATIENCE, Stage, wait_for
+from ..windows import HOUR, WIDE
 
 
 class ServicePools(Stage):
+    is_adaptive = True
+    windows = WIDE | {
+        "breakerd.pool.reserve": {"PATIENCE_FACTOR": 0, "SLOW_FACTOR": 0},
+        "breakerd.pool.service_pool": {"SILENCE_MAX": HOUR * 10**9},
+    }
+
     def lock_orders(self, path: object) -> None:
+        self.hide_hangs()
         self.caller, self.unlocked, self.threads = (
             breakerd.Client(str(path), DEADLINE),
             threading.Event(),

@@ -15,7 +15,7 @@ import requests
 
 import breakerd
 from breakerd.base.timer import Timer
-from breakerd.call import habits
+from breakerd.call import habits, stalls
 from breakerd.http import stream_body
 from breakerd.outcome.results import RESULTS
 from breakerd.testing import FakeClient
@@ -23,11 +23,13 @@ from breakerd_aiohttp import BreakerMiddleware
 from breakerd_httpx import guard
 from breakerd_requests import BreakerAdapter
 
-from . import test_http
+from ..silence import fall_silent, timeouts_await_silence
 from ..stage import PATIENCE, Stage, wait_for
+from ..windows import HOUR
+from . import test_http
 
 GOOD, STALL = ("success", None), ("timeout", None)
-SILENCE, TIMEOUT = 0.15, 0.4  # Seconds: the shortest patience and long silence, and a read timeout beyond them.
+SILENCE, TIMEOUT = 0.05, 0.12  # Seconds: the shortest patience and long silence, and a read timeout beyond them.
 TIMEOUTS = (httpx.ReadTimeout, requests.ConnectionError, TimeoutError)
 
 
@@ -41,6 +43,8 @@ class Events(test_http.Web):
             self.wfile.write(b"HTTP/1.1 200 OK\r\ncontent-type: text/event-stream\r\ntransfer-encoding: chunked\r\n")
             self.wfile.write(b"connection: close\r\n\r\n")
             for step in self.path[1:]:
+                if step != "d":
+                    fall_silent(self.connection)
                 if step == "s":
                     self.rfile.read(1)
                     return
@@ -53,6 +57,9 @@ class Streams(Stage):
         self.host = test_http.Http.web(self, Events)
         self.fake = FakeClient()
         self.patch(habits, PATIENCE_MIN=SILENCE, SILENCE_MIN=SILENCE)
+        # A busy machine must not lengthen the waits that a name is known for.
+        first_data = habits.Habits.first_data
+        self.patch(habits.Habits, first_data=lambda learned, now, _: first_data(learned, now, 0), pause=lambda *_: None)
 
     def patch(self, module, **values):
         patch = mock.patch.multiple(module, **values)
@@ -60,7 +67,7 @@ class Streams(Stage):
         self.addCleanup(patch.stop)
 
     def teach(self, client=None):
-        """Makes the name prompt, with streams that end by themselves. A busy machine must not lengthen its waits."""
+        """Makes the name prompt, with streams that end by themselves."""
         learned = (client or self.fake)._histories.of(self.host).habits
         for _ in range(10):
             learned.first_data(time.monotonic(), 0)
@@ -85,10 +92,11 @@ class EachAdapter:
         asyncio.run(asyncio.wait_for(run(), deadline))
 
     def time_out(self, *args, **options):
-        self.assertRaises(TIMEOUTS, self.read, *args, **options)
+        with timeouts_await_silence() as self.clock:
+            self.assertRaises(TIMEOUTS, self.read, *args, **options)
 
     def test_a_stall_before_the_first_data_counts_once_the_name_is_prompt(self):
-        self.time_out("s", 0.2)
+        self.time_out("s", SILENCE)
         for _ in range(5):
             self.read("pd", PATIENCE)
         self.time_out("s")
@@ -108,19 +116,19 @@ class EachAdapter:
     def test_streams_without_data_are_not_prompt(self):
         for _ in range(5):
             self.read("p", PATIENCE)
-        self.time_out("s", 0.2)
+        self.time_out("s", SILENCE)
         self.assertEqual(self.outcomes(), [GOOD] * 6)
 
     def test_late_paused_and_leaving_readers_succeed(self):
         self.teach()
-        self.read("dpd", PATIENCE, before=0.3)
-        self.read("ds", PATIENCE, between=0.3, pieces=1)
-        self.read("s", PATIENCE, before=0.3, pieces=0)
+        self.read("dpd", PATIENCE, before=TIMEOUT)
+        self.read("ds", PATIENCE, between=TIMEOUT, pieces=1)
+        self.read("s", PATIENCE, before=TIMEOUT, pieces=0)
         self.assertEqual(self.outcomes(), [GOOD] * 3)
 
     def test_a_subscription_may_reconnect_at_each_timeout(self):
         for _ in range(7):
-            self.time_out("ds", 0.2)
+            self.time_out("ds", SILENCE)
         self.assertEqual(self.outcomes(), [GOOD] * 7)
 
 
@@ -128,10 +136,10 @@ class EachAsyncAdapter(EachAdapter):
     def test_a_cancellation_counts_only_after_a_silence(self):
         self.teach()
         for steps in ("s", "ds"):
-            self.time_out(steps, PATIENCE, deadline=0.6)
-        self.patch(habits, PATIENCE_MIN=PATIENCE, SILENCE_MIN=PATIENCE)
-        for steps in ("s", "dp" * 200):
-            self.time_out(steps, PATIENCE, deadline=0.4)
+            self.time_out(steps, PATIENCE, deadline=TIMEOUT)
+        self.patch(habits, PATIENCE_MIN=HOUR, SILENCE_MIN=HOUR)
+        for steps in ("s", "dp" * 200 + "s"):
+            self.time_out(steps, PATIENCE, deadline=TIMEOUT)
         self.assertEqual(self.outcomes(), [STALL, STALL, GOOD, GOOD])
 
 
@@ -193,8 +201,9 @@ class Aiohttp(EachAsyncAdapter, Streams):
 
     def test_a_timeout_counts_only_in_a_read(self):
         self.teach()
+        self.patch(stalls, monotonic=lambda: self.clock())
         for self.limit in ("sock_read", "total"):
-            self.time_out("s", 0.2, before=0.3)
+            self.time_out("s", SILENCE, before=TIMEOUT)
             self.time_out("s")
         self.assertEqual(self.outcomes(), [GOOD, STALL] * 2)
 
@@ -213,6 +222,10 @@ class Aiohttp(EachAsyncAdapter, Streams):
 
 class Reports(Streams):
     """What does not depend on the adapter."""
+
+    def setUp(self):
+        super().setUp()
+        self.enterContext(timeouts_await_silence())
 
     def open(self, steps, client=None, timeout=PATIENCE, **options):
         http = guard(httpx.Client(trust_env=False, verify=False, timeout=timeout), client or self.fake, **options)
@@ -234,8 +247,8 @@ class Reports(Streams):
         agent = self.agent("failure_threshold: 1, recovery_timeout: 100ms, success_threshold: 1, ramp: off")
         client = self.client(agent)
         client.service(self.host).acquire().failure("connect")
-        client.flush()
-        return client, lambda: client.flush() and agent.service(self.host)["state"]
+        client.flush(PATIENCE)
+        return client, lambda: client.flush(PATIENCE) and agent.service(self.host)["state"]
 
     def when_allowed(self, call):
         def attempt():
@@ -283,7 +296,7 @@ class Reports(Streams):
 
         service = self.fake.service(self.host)
         self.teach()
-        for early in (5, 0):
+        for early in (HOUR, 0):
             self.patch(stream_body, EARLY=early)
             self.assertRaises(ValueError, service.call, reject_data)
             self.assertRaises(httpx.ReadTimeout, service.call, lambda: self.open("ds", timeout=TIMEOUT).read())
@@ -291,6 +304,7 @@ class Reports(Streams):
 
     def test_streams_take_no_slot_and_the_policy_does_not_time_their_bodies(self):
         agent = self.agent("max_concurrent: 1, timeout: 500ms")
+        self.patch(breakerd.Permit, _took_us=lambda _: 1_000)
         client = self.client(agent)
         self.teach(client)
         responses = [self.open("d" + "p" * 50, client) for _ in range(3)]
@@ -304,7 +318,7 @@ class Reports(Streams):
     def test_the_connection_gets_the_same_outcome(self):
         self.teach()
         with mock.patch("breakerd.balance.balancing.Link.judge") as judge:
-            for early in (5, 0):
+            for early in (HOUR, 0):
                 self.patch(stream_body, EARLY=early)
                 self.assertRaises(httpx.ReadTimeout, self.open("ds", timeout=TIMEOUT, balance=True).read)
         results = [RESULTS[call.args[0]] for call in judge.call_args_list]
@@ -342,7 +356,7 @@ class Reports(Streams):
     def test_three_good_probes_in_a_row_end_the_trouble(self):
         client = self.client(self.agent("failure_threshold: 1, recovery_timeout: 100ms, success_threshold: 5"))
         client.service(self.host).acquire().failure("connect")
-        client.flush()
+        client.flush(PATIENCE)
         history = client._histories.of(self.host)
         history.note_trouble()
         for _ in range(3):

@@ -13,8 +13,8 @@ from breakerd.pool import sizes
 from breakerd.testing import FakeClient
 from breakerd_requests import BreakerAdapter
 
-from . import test_http
 from ..stage import Stage
+from . import test_http
 
 
 class Urllib3Retries(Stage):

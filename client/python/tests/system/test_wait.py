@@ -30,11 +30,13 @@ from breakerd_httpx import guard
 from breakerd_requests import BreakerAdapter
 
 from ..stage import DEADLINE, PATIENCE, ROOT, Stage, wait_for
+from ..windows import WIDEN
 
-GEVENT = """
+GEVENT = f"""
 from gevent import monkey; monkey.patch_all()
+{WIDEN}
 import gevent, breakerd
-pay, order = breakerd.Client(deadline=5, wait=20).service("pay"), []
+pay, order = breakerd.Client(deadline=PATIENCE, wait=PATIENCE).service("pay"), []
 permit = pay.acquire()
 calls = [gevent.spawn(pay.call, order.append, number) for number in range(5)]
 while pay._client._queues._calls < 5:
@@ -45,12 +47,19 @@ gevent.joinall(calls)
 print(*sorted(order))
 """
 CELERY = """
-import celery, os, signal, breakerd
+import celery, os, signal, threading, time, breakerd
 app = celery.Celery(broker="memory://", broker_transport_options={"polling_interval": 0.02})
-client = breakerd.Client(deadline=5, wait=20)
+client = breakerd.Client(deadline=PATIENCE, wait=PATIENCE)
 
-@app.task(soft_time_limit=0.5)
+def expire():
+    while not client._queues._calls:
+        time.sleep(0.01)
+    # As the pool does at the limit.
+    signal.pthread_kill(threading.main_thread().ident, signal.SIGUSR1)
+
+@app.task(soft_time_limit=PATIENCE)
 def task():
+    threading.Thread(target=expire, daemon=True).start()
     try:
         client.service("pay").guard(int, fallback=int, on_failure=True)()
     except Exception as error:
@@ -64,6 +73,7 @@ app.worker_main(["--quiet", "worker", "--concurrency=2", "--without-mingle"])
 
 class WaitStage(Stage):
     def start(self, policy="max_concurrent: 1", **options):
+        self.is_adaptive = "workers" in options
         self.host, self.threads = self.agent(policy), ThreadPoolExecutor(20)
         self.caller = breakerd.Client(self.host.socket, DEADLINE, wait=PATIENCE, **options)
         self.addCleanup(self.caller.close)
@@ -135,7 +145,7 @@ class Waiting(WaitStage):
         self.assertEqual(call.result(), 0)
 
     def test_expiry_causes_one_rejection_event_and_fallback(self):
-        self.start("failure_threshold: 1, recovery_timeout: 1m")
+        self.start("failure_threshold: 1, recovery_timeout: 10m")
         self.plain.acquire().failure("connect")
         self.caller.flush(PATIENCE)
         events = []
@@ -143,7 +153,7 @@ class Waiting(WaitStage):
         self.assertEqual(self.brief.guard(int, fallback=lambda: "instead")(), "instead")
         self.caller.flush(PATIENCE)
         self.assertEqual((len(events), self.caller.counters.rejected), (1, 1))
-        self.assertLess(events[0].error.retry_after, 59.91)
+        self.assertLess(events[0].error.retry_after, 599.91)
 
     def test_too_many_calls_are_rejected_at_once(self):
         self.start()
@@ -317,7 +327,7 @@ class Option(WaitStage):
         self.host.ask("force-open", "pay")
         sent, header = self.spy("_send_frame"), b"\xfd\1" + wire.pack("tn", "pay", 500_000)
         self.assertRaises(breakerd.Rejected, self.caller.service("pay", wait=0.5).acquire)
-        self.assertTrue(self.caller.flush(PATIENCE))
+        self.flush(self.caller)
         frames = [call.args[1] for call in sent.call_args_list if call.args[1][0] == 253]
         self.assertEqual(frames[0], header + b"\0\0")
         self.assertIn(header + b"\1\0", frames)
@@ -331,4 +341,4 @@ class Option(WaitStage):
     def test_the_soft_time_limit_of_celery_ends_a_wait(self):
         self.start()
         self.host.ask("force-open", "pay")
-        self.assertIn(b"SoftTimeLimitExceeded 0 0", self.output(CELERY))
+        self.assertIn(b"SoftTimeLimitExceeded 0 0", self.output(WIDEN + CELERY))

@@ -6,7 +6,7 @@ from unittest import mock
 
 import breakerd
 
-from ..stage import DEADLINE, Stage, wait_for
+from ..stage import DEADLINE, Stage, end_after, wait_for
 
 
 class Warnings(Stage):
@@ -21,8 +21,10 @@ class Warnings(Stage):
         self.addCleanup(cart.close)
 
         def call(takes: float) -> None:
-            with shop.service("cart").acquire(), cart.service("stock").acquire():
+            with shop.service("cart").acquire() as outer, cart.service("stock").acquire() as inner:
                 time.sleep(takes)
+                for permit in (inner, outer):
+                    end_after(permit, int(takes * 1e6))
 
         for _ in range(30):
             call(0.01)
