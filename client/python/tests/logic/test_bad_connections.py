@@ -1,5 +1,6 @@
 """The rule that says when a connection is bad, by its shared cases."""
 
+import itertools
 import json
 import unittest
 import weakref
@@ -44,7 +45,7 @@ class Limits(unittest.TestCase):
             self.assertEqual((upstream.is_hang(hang_us - 1), upstream.is_hang(hang_us)), (False, True))
 
     def test_surplus_and_idle_names_are_forgotten(self):
-        self.enterContext(mock.patch.object(upstreams, "monotonic", return_value=0))
+        self.enterContext(mock.patch.object(upstreams, "monotonic", itertools.count(step=1e-6).__next__))
         names = upstreams.Upstreams()
         kept = [weakref.ref(names.opening("a", port)) for port in range(upstreams.UPSTREAMS_MAX + 1)]
         self.assertEqual([bool(each()) for each in kept[:2]], [False, True])

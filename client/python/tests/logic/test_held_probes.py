@@ -34,13 +34,18 @@ class HeldProbes(unittest.TestCase):
     def setUp(self) -> None:
         self.now, self.timer = 10**9, self.enterContext(mock.patch("breakerd.permit.timer", HeldTimer()))
         for module in ("permit", "service", "call.reading"):
-            self.enterContext(mock.patch(f"breakerd.{module}.monotonic_ns", lambda: self.now))
+            self.enterContext(mock.patch(f"breakerd.{module}.monotonic_ns", self.read_clock))
         self.calls: list[Call] = []
         self.is_recovering = True
         self.service = breakerd.Client("/nowhere").service("payments")
         patch = mock.patch.object(self.service._client, "ask", self.grant)
         patch.start()
         self.addCleanup(patch.stop)
+
+    def read_clock(self) -> int:
+        """The library tells two events apart by their times."""
+        self.now += 1
+        return self.now
 
     def pass_the_wait(self) -> None:
         self.now += int(STREAM_WAIT * 1e9)

@@ -82,7 +82,8 @@ class ModelRecipe(Stage):
         self.assertEqual(fake.outcomes(PRIMARY), [GOOD] * 5 + [("timeout", None)])
 
     def test_error_events_trip_the_breaker_and_fail_its_probes(self):
-        agent = self.agent("failure_threshold: 3, recovery_timeout: 200ms, success_threshold: 1, ramp: off")
+        # A run of failures expires after the recovery timeout, so a higher threshold would need a minimum rate of calls.
+        agent = self.agent("failure_threshold: 1, recovery_timeout: 200ms, success_threshold: 1, ramp: off")
         client = self.client(agent)
         answer, states = self.load(client), []
 
@@ -90,8 +91,8 @@ class ModelRecipe(Stage):
             self.assertEqual(list(answer(["error"])), ["b"])
             client.flush(PATIENCE)
             states.append(client.service(PRIMARY).state())
-            return agent.history(PRIMARY, "failed")[0] >= 3 + 2
+            return agent.history(PRIMARY, "failed")[0] >= 1 + 2
 
         wait_for("two probes", has_failed_two_probes)
-        self.assertNotIn("closed", states[2:])
+        self.assertNotIn("closed", states)
         wait_for("the recovery", lambda: list(answer(["a"])) == ["a"])
