@@ -1,6 +1,7 @@
 """A gRPC server that acts as each request says, and one way to make calls with either of gRPC's APIs."""
 
 import asyncio
+import socket
 import threading
 import unittest
 from collections.abc import Callable, Iterator
@@ -70,6 +71,13 @@ class GrpcStage(Stage, unittest.IsolatedAsyncioTestCase):
         channel = self.api.insecure_channel(address, [("grpc.enable_http_proxy", 0), ("grpc.max_send_message_length", 1000)])
         self.addAsyncCleanup(self.do, channel.close)
         await self.do(grpc.channel_ready_future(channel).result if self.api is grpc else channel.channel_ready)
+        return channel
+
+    def silent_channel(self) -> Any:
+        """Returns a channel to a port that never answers. A real server's cancellation can overtake the caller's deadline."""
+        port = self.enterContext(socket.create_server(("127.0.0.1", 0))).getsockname()[1]
+        channel = self.api.insecure_channel(f"127.0.0.1:{port}", [("grpc.enable_http_proxy", 0)])
+        self.addAsyncCleanup(self.do, channel.close)
         return channel
 
     async def do(self, function: Callable[[], Any]) -> Any:

@@ -17,6 +17,7 @@ from breakerd_grpc.reports import StreamReport
 
 from ..grpc_stage import KINDS, STOCK, GrpcStage, Stock
 from ..stage import PATIENCE, Agent
+from ..windows import HOUR
 
 UNARY, GET = "unary_unary", f"/{STOCK}/unary_unary"
 ESTABLISHED_AFTER = "breakerd.call.streams.ESTABLISHED_AFTER"
@@ -92,8 +93,9 @@ class BothApis:
 
     async def test_a_hang_is_a_timeout_or_abandoned(self) -> None:
         self.stop_clock()
+        silent = guard(self.silent_channel(), self.fake)
         for kind in KINDS:
-            self.assertEqual(await self.status(self.channel, kind, b"hang", 0.1), "DEADLINE_EXCEEDED")
+            self.assertEqual(await self.status(silent, kind, b"hang", 0.1), "DEADLINE_EXCEEDED")
         for count, kind in enumerate(KINDS[:2]):
             call = await self.start(self.channel, kind, b"hang hang")
             await self.until("the request", lambda count=count: self.stock.requests.count(b"hang hang") > count)
@@ -167,10 +169,11 @@ class BothApis:
         self.assertEqual([agent.service(name)["window"]["total"] for name in (GET[1:], STOCK)], [1, 3])
 
     async def test_the_policys_timeout_ends_only_unary_calls(self) -> None:
-        channel = guard(self.plain, self.client(self.agent("timeout: 100ms")))
+        channel = guard(self.silent_channel(), self.client(self.agent("timeout: 100ms")))
         stream = await self.start(channel, "unary_stream", b"hang")
         for _ in range(2):
-            self.assertEqual(await self.status(channel, UNARY, b"hang"), "DEADLINE_EXCEEDED")
+            call = await self.start(channel, UNARY, b"hang", HOUR)
+            self.assertEqual(await self.finish(call, UNARY), ("DEADLINE_EXCEEDED", []))
         self.assertTrue(stream.cancel())
 
     async def test_waiting_calls_return_at_once_and_are_sent_in_order(self) -> None:
@@ -314,8 +317,7 @@ class Blocking(BothApis, GrpcStage):
         method = functools.partial(self.fake.service("outer").call, self.traced_stream())
         self.assertEqual(list(method(b"reply reply")), [b"tea"] * 2)
         self.assertRaises(grpc.RpcError, list, method(b"reply INTERNAL"))
-        self.stop_clock()
-        self.assertRaises(grpc.RpcError, list, method(b"hang", 0.1))
+        self.assertRaises(grpc.RpcError, list, method(b"DEADLINE_EXCEEDED"))
         self.assertEqual([self.results(), self.results("outer")], [["success", "failure", "timeout"]] * 2)
 
     async def test_an_interceptors_generator_may_be_dropped_closed_or_kept(self) -> None:
