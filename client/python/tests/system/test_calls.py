@@ -143,6 +143,9 @@ class Calls(Stage):
         for call in range(10_000):
             permit = service.acquire()
             permit.success() if call % 5 else permit.failure("http_503")
+            # The agent must not fall too far behind.
+            if call % 100 == 99:
+                self.flush(client)
         window = agent.counted("payments", first + 10_000)["window"]
         self.assertEqual((window["total"], window["failed"]), (first + 10_000, 2_000))
 

@@ -85,6 +85,8 @@ class Dialing(Addresses):
         self.in_order(A, B)
         self.fail_over_after(0.05)
         self.pods.frozen = {A}
+        # A silent address counts only if it has waited longer than the one that connects.
+        self.patch(dialing, monotonic=lambda: min(len(self.pods.stalled), 1))
         with timeouts_await_silence():
             self.assertEqual((self.ip(self.caller(), 500), self.failures(A)), (B, [1]))
         wait_for("all sockets to close", lambda: not self.pods.open)

@@ -44,6 +44,7 @@ class Bursts:
     """Calls that all begin at once, with the default deadline."""
 
     prelude = ""  # Of the programs that it starts.
+    additions = 100_000  # Of each greenlet, before its call.
 
     def test_the_first_burst_of_a_process_does_not_pass_an_override(self):
         agent = self.agent()
@@ -65,7 +66,7 @@ class Bursts:
             f"{self.prelude}import sys, breakerd, gevent\n"
             "service = breakerd.Client(sys.argv[1]).service('payments')\n"
             "def attempt():\n"
-            "    sum(range(100_000))\n"
+            f"    sum(range({self.additions}))\n"
             "    try: return service.acquire()\n"
             "    except breakerd.Rejected: return None\n"
             "tasks = [gevent.spawn(attempt) for _ in range(200)]\n"
@@ -80,6 +81,7 @@ class Load(Bursts, Stage):
 
     windows = WIDE | {"breakerd.client": {"PATIENCE": PATIENCE, "GRACE": PATIENCE}}
     prelude = WIDEN + "import breakerd; breakerd.client.GRACE = PATIENCE\n"
+    additions = 10_000
 
     def located(self, client, path):
         service = client.service(path)
