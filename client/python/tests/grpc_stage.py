@@ -1,6 +1,7 @@
 """A gRPC server that acts as each request says, and one way to make calls with either of gRPC's APIs."""
 
 import asyncio
+import socket
 import threading
 import unittest
 from collections.abc import Callable, Iterator
@@ -16,12 +17,13 @@ STOCK = "shop.Stock"
 
 
 class Stock:
-    """Has a method for each kind of call. A request's words are `reply`, `hang`, or the name of a status."""
+    """Has a method for each kind of call. A request's words are `reply`, `hang`, `hold`, or the name of a status."""
 
     def __init__(self, address: str = "127.0.0.1:0") -> None:
         self.requests: list[bytes] = []
         self.has_ended = threading.Event()
         self.is_down = False
+        self.releases = threading.Semaphore(0)  # Each ends one `hold`.
         behaviors = (
             lambda request, context: b"".join(self._act([request], context)),
             lambda request, context: self._act([request], context),
@@ -44,6 +46,8 @@ class Stock:
                     yield b"tea"
                 elif word == "hang":
                     has_ended.wait(2 * PATIENCE)
+                elif word == "hold":
+                    self.releases.acquire(timeout=2 * PATIENCE)
                 else:
                     context.abort(grpc.StatusCode[word], "as requested")
 
@@ -67,6 +71,13 @@ class GrpcStage(Stage, unittest.IsolatedAsyncioTestCase):
         channel = self.api.insecure_channel(address, [("grpc.enable_http_proxy", 0), ("grpc.max_send_message_length", 1000)])
         self.addAsyncCleanup(self.do, channel.close)
         await self.do(grpc.channel_ready_future(channel).result if self.api is grpc else channel.channel_ready)
+        return channel
+
+    def silent_channel(self) -> Any:
+        """Returns a channel to a port that never answers. A real server's cancellation can overtake the caller's deadline."""
+        port = self.enterContext(socket.create_server(("127.0.0.1", 0))).getsockname()[1]
+        channel = self.api.insecure_channel(f"127.0.0.1:{port}", [("grpc.enable_http_proxy", 0)])
+        self.addAsyncCleanup(self.do, channel.close)
         return channel
 
     async def do(self, function: Callable[[], Any]) -> Any:
