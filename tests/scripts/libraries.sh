@@ -5,10 +5,13 @@
 built=$target/libraries
 
 check_python() {
+  local workers=$((2 * $(nproc)))
+  ! has_kind measurement || workers=0
   install_packages openssl:openssl unshare:util-linux
   use_python_environment
   build_programs
-  step env -C client/python BREAKERD="$target/debug/breakerd" python3 -m pytest "${kinds[@]/#/tests/}" "${arguments[@]}"
+  step env -C client/python BREAKERD="$target/debug/breakerd" \
+    python3 -m pytest --numprocesses "$workers" "${kinds[@]/#/tests/}" "${arguments[@]}"
 }
 
 use_node_library() {
