@@ -79,7 +79,7 @@ pub async fn flush(client: &Client) {
 
 /// How long a condition may take that is not about time: many times what it takes on a busy machine with two cores, and
 /// short enough for a person who waits for the failure.
-pub const PATIENCE: Duration = Duration::from_secs(20);
+pub const PATIENCE: Duration = Duration::from_secs(60);
 
 /// Between two looks: short beside every time the tests measure.
 const BETWEEN_LOOKS: Duration = Duration::from_millis(5);
