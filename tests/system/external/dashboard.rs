@@ -37,7 +37,6 @@ fn observer_and_caller() -> (Agent, Agent) {
 }
 
 #[test]
-#[ignore = "needs Chromium, chromedriver and curl"]
 fn an_outage_elsewhere_is_explained_on_each_page_of_a_phone() {
     let (observer, mut caller) = observer_and_caller();
     let long = format!("pay/{}", "long".repeat(45));
@@ -72,7 +71,6 @@ fn an_outage_elsewhere_is_explained_on_each_page_of_a_phone() {
 }
 
 #[test]
-#[ignore = "needs Chromium, chromedriver and curl"]
 fn an_ongoing_incident_counts_rejections_as_they_happen() {
     let agent = with_page("a", &policy("recovery_timeout: 10m")).start();
     agent.report(&["pay"], &CallReport::failure("connect"), 10);
@@ -87,7 +85,6 @@ fn an_ongoing_incident_counts_rejections_as_they_happen() {
 }
 
 #[test]
-#[ignore = "needs Chromium, chromedriver and curl"]
 fn a_limit_on_a_closed_breaker_is_shown_with_its_setting() {
     let observer = with_page("observer", "").start();
     let caller = member("caller", None, &[observer.gossip_address()], &policy("max_concurrent: 1")).start();
@@ -102,7 +99,6 @@ fn a_limit_on_a_closed_breaker_is_shown_with_its_setting() {
 }
 
 #[test]
-#[ignore = "needs Chromium, chromedriver and curl"]
 fn a_rate_limit_is_shown_with_its_use_and_the_hosts_that_differ() {
     let limit = |calls| policy(&format!("rate_limit: {{calls: {calls}, per: 1h}}"));
     let observer = with_page("observer", &limit(60)).start();
@@ -117,7 +113,6 @@ fn a_rate_limit_is_shown_with_its_use_and_the_hosts_that_differ() {
 }
 
 #[test]
-#[ignore = "needs Chromium, chromedriver and curl"]
 fn ten_thousand_services_show_the_most_urgent_and_can_be_searched() {
     let agent = with_page("a", &policy("recovery_timeout: 10m")).start();
     let names: Vec<String> = (0..10_000).map(|number| format!("service-{number:04}")).collect();
@@ -144,7 +139,6 @@ impl Drop for Nginx {
 }
 
 #[test]
-#[ignore = "needs Chromium, chromedriver, curl and nginx"]
 fn behind_a_login_a_name_stays_text_and_an_override_asks_for_a_token() {
     let folder = Folder::new();
     let token = folder.write("token", "0123456789abcdef\n");
@@ -184,7 +178,6 @@ fn behind_a_login_a_name_stays_text_and_an_override_asks_for_a_token() {
 
 /// A browser has six connections for a server, so the windows cannot each hold an event stream.
 #[test]
-#[ignore = "needs Chromium, chromedriver and curl"]
 fn a_seventh_window_loads_and_is_refreshed_by_events() {
     let agent = with_page("a", "").start();
     agent.report(&["pay"], &CallReport::success(), 1);

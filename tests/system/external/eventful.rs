@@ -126,7 +126,6 @@ fn assert_views(agent: &Agent, service: &str, [succeeded, failed, rejected]: [u6
 }
 
 #[test]
-#[ignore = "needs two minutes"]
 fn every_event_is_shown_and_every_number_agrees_with_the_callers() {
     let cluster = Cluster::start(3, CONFIG);
     let [a, b, observer] = &cluster.agents[..] else { panic!("there are three") };

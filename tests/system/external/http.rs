@@ -11,7 +11,6 @@ fn agent(config: &str) -> Agent {
 }
 
 #[test]
-#[ignore = "needs curl"]
 fn every_line_of_the_manual_with_curl_works() {
     let agent = agent(&policy("failure_threshold: 3"));
     let page = std::fs::read_to_string(root().join("agent/docs/http.md")).expect("there is a page");
@@ -33,7 +32,6 @@ fn every_line_of_the_manual_with_curl_works() {
 
 /// Names have rules that no schema says, so valid data may be refused; everything else must be as the description has it.
 #[test]
-#[ignore = "needs schemathesis"]
 fn schemathesis_finds_no_answer_that_the_description_does_not_have() {
     let folder = Folder::new();
     let token = folder.write("token", "0123456789abcdef\n");

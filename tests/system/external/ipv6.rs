@@ -5,7 +5,6 @@ use breaker_tests::harness::{HttpClient, Plan, policy, wait_for};
 
 /// The addresses are written as Kubernetes expands `$(ADDRESS):7373`.
 #[test]
-#[ignore = "needs IPv6 on loopback"]
 fn agents_with_the_longest_names_meet_over_ipv6() {
     let start = |end: &str, flags: &[&str]| {
         let plan = Plan::new(&format!("{}{end}", "n".repeat(252)), &policy("failure_threshold: 1"));

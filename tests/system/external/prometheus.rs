@@ -67,7 +67,6 @@ fn dashboard() -> Vec<String> {
 }
 
 #[test]
-#[ignore = "needs Prometheus and curl"]
 fn prometheus_reads_what_the_dashboard_and_the_alerts_ask_for() {
     let flags = ["--gossip-listen", "off", "--http-listen", "127.0.0.1:0"];
     let agent = Plan::new("web-07", CONFIG).flags(&flags).start();
@@ -104,7 +103,6 @@ fn prometheus_reads_what_the_dashboard_and_the_alerts_ask_for() {
 }
 
 #[test]
-#[ignore = "needs promtool"]
 fn promtool_accepts_the_metrics() {
     let agent = Plan::new("web-07", CONFIG).flags(&["--gossip-listen", "off"]).start();
     for service in ["pay", r#"a"b\c"#] {
@@ -120,7 +118,6 @@ fn promtool_accepts_the_metrics() {
 }
 
 #[test]
-#[ignore = "needs promtool"]
 fn the_alerts_pass_their_tests() {
     let mut promtool = Command::new("promtool");
     promtool.args(["test", "rules", "alerts.test.yaml"]).current_dir(root().join("agent/packaging/prometheus"));

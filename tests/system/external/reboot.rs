@@ -77,7 +77,6 @@ const CHECK: &[&str] = &["check", "payments"];
 const REJECTED: i32 = 10;
 
 #[test]
-#[ignore = "needs root and unshare"]
 fn state_from_beside_the_socket_moves_and_survives_a_reboot() {
     let xdg = [("XDG_STATE_HOME", "/var/lib/home/xdg")];
     for (uid, variables, beside, kept) in [
@@ -100,7 +99,6 @@ fn state_from_beside_the_socket_moves_and_survives_a_reboot() {
 }
 
 #[test]
-#[ignore = "needs root and unshare"]
 fn state_stays_beside_the_socket_if_the_folder_is_unusable() {
     let of_another_user = Machine::of(0);
     fs::create_dir(of_another_user.disk.join("lib/breakerd")).unwrap();
@@ -116,7 +114,6 @@ fn state_stays_beside_the_socket_if_the_folder_is_unusable() {
 }
 
 #[test]
-#[ignore = "needs root and unshare"]
 fn state_stays_beside_a_socket_of_the_agents_own() {
     let machine = Machine::of(0);
     let own = [("BREAKERD_SOCKET", "/run/agent.sock")];

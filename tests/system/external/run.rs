@@ -3,7 +3,6 @@
 use breaker_tests::harness::{Agent, Web};
 
 #[test]
-#[ignore = "needs curl"]
 fn a_list_of_kinds_catches_a_refused_connection_whoever_reports_it() {
     let agent = Agent::alone("circuit_breaker: {failure_threshold: 2, exceptions: [ConnectionRefusedError]}");
     let mut web = Web::start();

@@ -26,7 +26,6 @@ const FAULT: Duration = Duration::from_secs(20);
 const MODES: [(&str, f64); 2] = [("gossip", 0.1), ("unguarded", 0.07)];
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "needs two minutes"]
 async fn a_captured_system_serves_the_same_share_as_the_real_one() {
     let mut runs = JoinSet::new();
     for (case, condition) in [("hang:database", Condition::Hanging), ("die:database", Condition::Down)] {

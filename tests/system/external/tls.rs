@@ -31,7 +31,6 @@ impl Drop for Server {
 }
 
 #[test]
-#[ignore = "needs openssl"]
 fn a_check_with_an_unsupported_algorithm_cannot_start() {
     let (folder, mut config) = (Folder::new(), vec!["services:".to_owned()]);
     let openssl = |arguments: String| {

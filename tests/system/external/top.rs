@@ -20,7 +20,6 @@ impl Drop for Tmux {
 }
 
 #[test]
-#[ignore = "needs tmux"]
 fn top_fits_a_usual_terminal_shows_trouble_first_and_leaves_it_as_it_was() {
     let found = Command::new("tmux").arg("-V").output();
     assert!(found.is_ok(), "tmux is missing: `apt-get install tmux`");

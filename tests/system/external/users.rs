@@ -52,7 +52,6 @@ impl Visitor {
 }
 
 #[test]
-#[ignore = "needs root"]
 fn an_agent_of_root_lets_in_whom_its_socket_names_and_says_so() {
     require_root();
     let by_group = format!("socket: {{owner: \"root:{APPS}\"}}");
@@ -72,7 +71,6 @@ fn an_agent_of_root_lets_in_whom_its_socket_names_and_says_so() {
 }
 
 #[tokio::test]
-#[ignore = "needs root"]
 async fn false_reports_of_one_user_reject_only_that_users_calls() {
     require_root();
     let agent = Agent::alone("socket: {mode: \"0666\"}");
@@ -98,7 +96,6 @@ async fn false_reports_of_one_user_reject_only_that_users_calls() {
 
 /// An agent first run as root and then as its own user must name the lock file that blocks it.
 #[test]
-#[ignore = "needs root"]
 fn an_agent_names_the_lock_that_one_of_another_user_has_left() {
     require_root();
     let plan = Agent::alone("").plan().clone();
@@ -111,7 +108,6 @@ fn an_agent_names_the_lock_that_one_of_another_user_has_left() {
 
 /// The agent runs as `nobody` in a user namespace that maps no other user. To it everybody outside has its own number.
 #[test]
-#[ignore = "needs root and unshare"]
 fn whom_a_user_namespace_does_not_map_may_call_and_is_no_operator() {
     require_user_namespaces();
     let plan = Plan::new("alone", "socket: {mode: \"0666\"}").flags(&["--gossip-listen", "off"]);
@@ -132,7 +128,6 @@ fn whom_a_user_namespace_does_not_map_may_call_and_is_no_operator() {
 /// A client runs as `nobody` in a user namespace. Where it would look for an agent of its own there is one already, in a directory
 /// of its own or of a stranger, who has the same number there.
 #[test]
-#[ignore = "needs root and unshare"]
 fn a_directory_of_somebody_with_the_same_number_is_not_ones_own() {
     require_user_namespaces();
     let agent = Agent::alone("");
@@ -151,7 +146,6 @@ fn a_directory_of_somebody_with_the_same_number_is_not_ones_own() {
 
 /// The default locations are tried in order, and the error names all of them.
 #[test]
-#[ignore = "needs root and unshare"]
 fn breakerctl_without_an_agent_names_every_default_location() {
     let mut command = without_system_agent(&binaries().breakerctl);
     let ended = Ended::of(command.env("XDG_RUNTIME_DIR", "/nowhere/run").env("TMPDIR", "/nowhere/tmp").arg("watch"));
@@ -175,7 +169,6 @@ fn require_user_namespaces() {
 
 /// The kernel supplies peer credentials, so this needs a second user, which only root can become.
 #[test]
-#[ignore = "needs root"]
 fn only_root_and_the_agents_own_user_are_operators() {
     require_root();
     let agent = Agent::alone(&format!("socket: {{mode: \"0666\"}}\n{}", policy("failure_threshold: 2")));
@@ -197,7 +190,6 @@ fn only_root_and_the_agents_own_user_are_operators() {
 }
 
 #[test]
-#[ignore = "needs root"]
 fn another_users_nginx_log_does_not_block_successful_calls() {
     require_root();
     let folder = Folder::new();

@@ -37,7 +37,6 @@ use kubelet::{Kubelet, Pod};
 use process::{items, text};
 
 #[test]
-#[ignore = "needs root, Kubernetes, helm, buildah, runc and dnsmasq"]
 fn a_daemon_set_serves_restricted_pods_through_an_outage_and_a_replacement() {
     require_root();
     let network = Network::new(10).unwrap();
@@ -77,7 +76,6 @@ fn a_daemon_set_serves_restricted_pods_through_an_outage_and_a_replacement() {
 }
 
 #[test]
-#[ignore = "needs root, Kubernetes, helm, buildah, runc and dnsmasq"]
 fn sidecars_serve_restricted_pods_through_an_outage_and_a_replacement() {
     require_root();
     let network = Network::new(8).unwrap();

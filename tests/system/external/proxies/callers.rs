@@ -50,20 +50,17 @@ const UNFINISHED: [Request; 3] = [
 const CALLERS: usize = 14;
 
 #[test]
-#[ignore = "needs nginx"]
 fn behind_nginx() {
     let unbuffered = "listen 80; proxy_request_buffering off; proxy_http_version 1.1;";
     check(nginx_with, &changed(&printed("nginx.md"), "listen 80;", unbuffered), unguarded_nginx);
 }
 
 #[test]
-#[ignore = "needs Envoy"]
 fn behind_envoy() {
     check(envoy_with, &printed("envoy.md"), unguarded_envoy);
 }
 
 #[test]
-#[ignore = "needs HAProxy"]
 fn behind_haproxy() {
     check(
         haproxy_with,
@@ -73,7 +70,6 @@ fn behind_haproxy() {
 }
 
 #[test]
-#[ignore = "needs HAProxy"]
 fn haproxy_does_not_count_slow_silent_or_small_uploads() {
     let instances = [(); 2].map(|()| instance(Arc::default()));
     let config = changed(&printed("haproxy.md"), "server 10s", "server 5s");
@@ -93,7 +89,6 @@ fn haproxy_does_not_count_slow_silent_or_small_uploads() {
 }
 
 #[test]
-#[ignore = "needs Envoy"]
 fn a_slow_upload_is_no_slow_call_behind_envoy() {
     let instances = [(); 2].map(|()| instance(Arc::default()));
     let config = printed("envoy.md");

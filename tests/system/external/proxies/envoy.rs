@@ -38,13 +38,11 @@ pub(crate) fn envoy_with(addresses: &ProxyAddresses, config: &str) -> Command {
 }
 
 #[test]
-#[ignore = "needs Envoy"]
 fn envoy_rejects_a_service_until_probes_succeed() {
     a_service_is_rejected_until_probes_succeed(&Ground::start(envoy), REJECTED);
 }
 
 #[test]
-#[ignore = "needs Envoy"]
 fn an_instance_that_fails_gets_no_calls_until_it_is_well() {
     let ground = Ground::start(envoy);
     ground.instances[0].be(WebHealth::Failing);
@@ -64,7 +62,6 @@ fn an_instance_that_fails_gets_no_calls_until_it_is_well() {
 }
 
 #[test]
-#[ignore = "needs Envoy"]
 fn an_endpoint_that_leaves_discovery_gets_no_calls() {
     let folder = Folder::new();
     let publish = |addresses: &ProxyAddresses, count: usize| {
@@ -95,7 +92,6 @@ fn an_endpoint_that_leaves_discovery_gets_no_calls() {
 }
 
 #[test]
-#[ignore = "needs Envoy"]
 fn the_health_check_does_not_end_an_outlier_ejection() {
     let config = changed(
         &printed("envoy.md"),
@@ -126,7 +122,6 @@ fn calls_to(ground: &Ground, instance: usize) -> u64 {
 }
 
 #[test]
-#[ignore = "needs Envoy"]
 fn envoy_lets_calls_through_without_an_agent() {
     let mut ground = Ground::start(envoy);
     for signal in [Signal::STOP, Signal::KILL] {
@@ -158,7 +153,6 @@ fn envoy_lets_calls_through_without_an_agent() {
 }
 
 #[test]
-#[ignore = "needs Envoy"]
 fn envoy_asks_only_while_a_service_is_restricted() {
     let admin = free_address();
     let address = format!("{{socket_address: {{address: {}, port_value: {}}}}}", admin.ip(), admin.port());
@@ -175,7 +169,6 @@ fn envoy_asks_only_while_a_service_is_restricted() {
 }
 
 #[test]
-#[ignore = "needs Envoy and curl"]
 fn garbage_in_the_log_changes_nothing() {
     let mut http = None;
     let ground = Ground::start(|addresses| {

@@ -69,7 +69,6 @@ fn assert_limited(proxy: fn(&ProxyAddresses) -> Command, rejected: u16, beside: 
 }
 
 #[test]
-#[ignore = "needs HAProxy"]
 fn haproxy_limits_a_hang() {
     assert_limited(
         |addresses| haproxy_with(addresses, &changed(&printed("haproxy.md"), "server 10s", "server 5m")),
@@ -79,7 +78,6 @@ fn haproxy_limits_a_hang() {
 }
 
 #[test]
-#[ignore = "needs Envoy"]
 fn envoy_limits_a_hang() {
     let proxy = |addresses: &ProxyAddresses| {
         envoy_with(addresses, &changed(&printed("envoy.md"), "{cluster: payments}", "{cluster: payments, timeout: 0s}"))
@@ -88,7 +86,6 @@ fn envoy_limits_a_hang() {
 }
 
 #[test]
-#[ignore = "needs nginx"]
 fn nginx_follows_a_limit_that_other_calls_have_caused() {
     assert_limited(nginx, 502, |ground| {
         ground.agent.http_socket().post("/v1/acquire", &json!({"service": "payments"})).send();

@@ -166,7 +166,6 @@ fn address(web: &Web) -> String {
 }
 
 #[test]
-#[ignore = "needs HAProxy"]
 fn dead_service_is_rejected_within_one_check_and_recovers_by_growing_weights() {
     let stage = Stage::start(&policy("recovery_timeout: 8s"));
     stage.call_until(200, PATIENCE);
@@ -205,7 +204,6 @@ fn dead_service_is_rejected_within_one_check_and_recovers_by_growing_weights() {
 }
 
 #[test]
-#[ignore = "needs HAProxy"]
 fn calls_go_on_when_the_agent_is_dead_or_silent() {
     let mut stage = Stage::start(&policy("failure_threshold: 10"));
     stage.call_until(200, PATIENCE);
@@ -236,7 +234,6 @@ fn calls_go_on_when_the_agent_is_dead_or_silent() {
 }
 
 #[test]
-#[ignore = "needs HAProxy"]
 fn a_server_that_an_operator_of_haproxy_drains_stays_drained() {
     let stage = Stage::start(&policy("failure_threshold: 10"));
     let name = address(&stage.webs[0]);
@@ -255,7 +252,6 @@ fn a_server_that_an_operator_of_haproxy_drains_stays_drained() {
 
 /// Also those before and after a reload, which begins HAProxy's counters anew.
 #[test]
-#[ignore = "needs HAProxy"]
 fn each_call_counts_once_whatever_it_met() {
     let counts_only = "failure_threshold: 1000, sliding_window: {size: 10m, minimum_throughput: 1000}";
     let mut stage = Stage::start(&policy(&format!("{counts_only}, instance_weights: off")));
@@ -282,7 +278,6 @@ fn each_call_counts_once_whatever_it_met() {
 }
 
 #[test]
-#[ignore = "needs HAProxy"]
 fn garbage_on_the_port_disturbs_nobody() {
     let stage = Stage::start(&policy("failure_threshold: 10"));
     stage.call_until(200, PATIENCE);

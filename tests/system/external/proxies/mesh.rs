@@ -150,7 +150,6 @@ impl Mesh {
 
 /// The policy allows no probe during the test, so every call must be rejected.
 #[test]
-#[ignore = "needs root, iproute2, HAProxy, Envoy and nginx"]
 fn proxies_reject_calls_to_a_dead_service_that_they_never_called() {
     let mesh = Mesh::start(
         "circuit_breaker: {failure_threshold: 10, recovery_timeout: 4m, cluster: {recovery_timeout: 4m}}\n",
@@ -178,7 +177,6 @@ fn proxies_reject_calls_to_a_dead_service_that_they_never_called() {
 }
 
 #[test]
-#[ignore = "needs root, iproute2, HAProxy, Envoy and nginx"]
 fn guarded_proxies_fail_fewer_calls_and_return_more_gradually() {
     let mesh = Mesh::start(POLICY);
     let Mesh { instances, addresses, hosts, folder } = &mesh;

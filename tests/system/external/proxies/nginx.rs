@@ -60,7 +60,6 @@ pub(crate) fn nginx_with(addresses: &ProxyAddresses, config: &str) -> Command {
 }
 
 #[test]
-#[ignore = "needs nginx"]
 fn nginx_rejects_a_service_until_probes_succeed() {
     // Without retries, each call reaches the service once.
     let config = printed("nginx.md").replace(" http_500;", ";");
@@ -68,7 +67,6 @@ fn nginx_rejects_a_service_until_probes_succeed() {
 }
 
 #[test]
-#[ignore = "needs nginx"]
 fn nginx_ejects_an_instance_that_answers_500() {
     let ground = Ground::start(nginx);
     ground.instances[0].be(WebHealth::Failing);
@@ -78,7 +76,6 @@ fn nginx_ejects_an_instance_that_answers_500() {
 }
 
 #[test]
-#[ignore = "needs nginx"]
 fn nginx_is_shown_as_obeying_once_it_has_rejected_a_call() {
     let ground = Ground::start(nginx);
     ground.wait_told();
@@ -89,7 +86,6 @@ fn nginx_is_shown_as_obeying_once_it_has_rejected_a_call() {
 }
 
 #[test]
-#[ignore = "needs nginx"]
 fn nginx_lets_calls_through_without_an_agent() {
     let mut ground = Ground::start(nginx);
     ground.agent.ctl(&["force-open", "payments"]).well();
@@ -106,7 +102,6 @@ fn nginx_lets_calls_through_without_an_agent() {
 }
 
 #[test]
-#[ignore = "needs nginx"]
 fn garbage_in_the_log_changes_nothing() {
     let mut log = None;
     let ground = Ground::start(|addresses| {

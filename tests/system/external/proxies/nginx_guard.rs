@@ -107,7 +107,6 @@ impl Site {
 }
 
 #[test]
-#[ignore = "needs nginx"]
 fn a_guarded_nginx_site_matches_its_twin_and_keeps_its_cache_while_open() {
     let (twin, site) = (Site::start(SITE), Site::start(&guarded(SITE, &["shop"])));
     let compare = |requests: &[(&str, &str)]| {

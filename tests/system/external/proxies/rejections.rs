@@ -49,7 +49,6 @@ fn application(protocol: &str) -> SocketAddr {
 }
 
 #[test]
-#[ignore = "needs nginx"]
 fn nginx_serves_its_caches_and_stores_no_rejection() {
     let headers = "add_header X-Site shop always; add_header X-Cache $upstream_cache_status;";
     let mut upstreams = vec!["payments".to_owned()];
@@ -92,7 +91,6 @@ fn nginx_serves_its_caches_and_stores_no_rejection() {
 }
 
 #[test]
-#[ignore = "needs nginx"]
 fn nginx_counts_each_refresh_in_the_background() {
     let address = application("proxy");
     let site = plain_site(&format!(
@@ -106,7 +104,6 @@ fn nginx_counts_each_refresh_in_the_background() {
 }
 
 #[test]
-#[ignore = "needs nginx"]
 fn nginx_rejects_a_grpc_request_before_its_body_ends() {
     let ground = start(&guarded(&plain_site("location /chat { grpc_pass payments; lingering_close off; }"), &[]));
     force(&ground, "force-open", 502);
@@ -114,7 +111,6 @@ fn nginx_rejects_a_grpc_request_before_its_body_ends() {
 }
 
 #[test]
-#[ignore = "needs nginx"]
 fn nginx_counts_a_rejection_that_a_guarded_standby_serves() {
     let address = application("proxy");
     let site = plain_site(&format!(
@@ -131,7 +127,6 @@ fn nginx_counts_a_rejection_that_a_guarded_standby_serves() {
 }
 
 #[test]
-#[ignore = "needs nginx"]
 fn nginx_counts_a_rejected_miss_and_can_answer_503() {
     let address = application("proxy");
     let site = plain_site(&format!(

@@ -17,19 +17,16 @@ use serde_json::Value;
 use super::ground::{status_of, try_exchange};
 
 #[test]
-#[ignore = "needs nginx"]
 fn nginx_traffic_trips_alike_live_and_in_replay() {
     trips_alike(Proxy::Nginx);
 }
 
 #[test]
-#[ignore = "needs HAProxy"]
 fn haproxy_traffic_trips_alike_live_and_in_replay() {
     trips_alike(Proxy::Haproxy);
 }
 
 #[test]
-#[ignore = "needs Envoy"]
 fn envoy_traffic_trips_alike_live_and_in_replay() {
     trips_alike(Proxy::Envoy);
 }

@@ -16,7 +16,6 @@ use super::nginx::{guarded, nginx_with, plain_site};
 use super::unguarded::{unguarded_envoy, unguarded_haproxy};
 
 #[test]
-#[ignore = "needs nginx and openssl"]
 fn an_nginx_site_is_unchanged() {
     let (application, folder) = (Application::start(), Folder::new());
     let (login, root) = (application.login, folder.path().display());
@@ -58,7 +57,6 @@ fn an_nginx_site_is_unchanged() {
 }
 
 #[test]
-#[ignore = "needs HAProxy, nginx and openssl"]
 fn a_haproxy_site_is_unchanged() {
     let (application, folder) = (Application::start(), Folder::new());
     let sorry = folder.write("503.http", "HTTP/1.1 503 Sorry\r\nContent-Length: 5\r\n\r\nsorry");
@@ -88,7 +86,6 @@ fn a_haproxy_site_is_unchanged() {
 }
 
 #[test]
-#[ignore = "needs Envoy, nginx and openssl"]
 fn an_envoy_site_is_unchanged() {
     let application = Application::start();
     let (ip, port, api) = (application.login.ip(), application.login.port(), "type.googleapis.com/envoy.extensions");

@@ -16,7 +16,6 @@ use super::haproxy::haproxy_with;
 use super::nginx::nginx_with;
 
 #[test]
-#[ignore = "needs nginx"]
 fn nginx_counts_open_websockets() {
     let upgrade = "proxy_http_version 1.1; proxy_set_header Upgrade $http_upgrade; \
                    proxy_set_header Connection $http_connection; proxy_pass http://payments";
@@ -24,14 +23,12 @@ fn nginx_counts_open_websockets() {
 }
 
 #[test]
-#[ignore = "needs Envoy"]
 fn envoy_counts_open_websockets() {
     let upgrade = "stat_prefix: guarded\n          upgrade_configs: [{upgrade_type: websocket}]";
     counts_open_websockets(envoy_with, &changed(&printed("envoy.md"), "stat_prefix: guarded", upgrade));
 }
 
 #[test]
-#[ignore = "needs HAProxy"]
 fn haproxy_counts_open_websockets() {
     counts_open_websockets(haproxy_with, &printed("haproxy.md"));
 }

@@ -15,19 +15,16 @@ use super::ground::{Ground, ProxyAddresses, between, changed, exchange, printed,
 use super::haproxy::haproxy_with;
 
 #[test]
-#[ignore = "needs HAProxy"]
 fn haproxy_lowers_the_weight_of_a_slow_instance() {
     check(haproxy_with, |third| haproxy_config(third, "roundrobin"), 2);
 }
 
 #[test]
-#[ignore = "needs HAProxy"]
 fn haproxy_drains_a_slow_instance_under_leastconn() {
     check(haproxy_with, |third| haproxy_config(third, "leastconn"), 0);
 }
 
 #[test]
-#[ignore = "needs HAProxy"]
 fn haproxy_keeps_one_of_two_drained_under_leastconn_while_it_fails() {
     let [healthy, failing] = [(); 2].map(|()| Instance::start());
     let page = printed("haproxy.md");
@@ -49,7 +46,6 @@ fn haproxy_keeps_one_of_two_drained_under_leastconn_while_it_fails() {
 }
 
 #[test]
-#[ignore = "needs HAProxy"]
 fn haproxy_keeps_users_on_a_slow_instance_under_a_hash() {
     let [first, second, third] = [(); 3].map(|()| Instance::start());
     let config = haproxy_config(third.address, "url_param user\n    hash-type consistent");
@@ -68,13 +64,11 @@ fn haproxy_config(third: SocketAddr, algorithm: &str) -> String {
 }
 
 #[test]
-#[ignore = "needs Envoy"]
 fn envoy_ejects_a_slow_instance_if_the_policy_says_so() {
     check(envoy_with, envoy_config, 2);
 }
 
 #[test]
-#[ignore = "needs Envoy"]
 fn envoy_keeps_a_slow_instance_by_default() {
     let [first, second, third] = [(); 3].map(|()| Instance::start());
     let (instances, config) = ([first.address, second.address], envoy_config(third.address));
