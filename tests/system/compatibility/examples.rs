@@ -7,16 +7,14 @@ use breaker_tests::harness::{Agent, Ended, Web, WebHealth, policy};
 
 use super::Version::Current;
 use super::until;
-use crate::examples::{Shop, assert_rust_examples};
+use crate::example_programs::{Shop, assert_rust_examples};
 
 #[test]
-#[ignore = "needs tests/compatibility"]
 fn rust_examples_print_what_they_describe() {
     assert_rust_examples(|name| Current.program(name));
 }
 
 #[test]
-#[ignore = "needs tests/compatibility"]
 fn rust_readme_connects_fails_and_is_rejected() {
     let (agent, mut payments) = (Agent::alone(&policy("failure_threshold: 2, recovery_timeout: 1h")), Web::start());
     let mut example = Command::new(Current.program("readme"));
@@ -30,7 +28,6 @@ fn rust_readme_connects_fails_and_is_rejected() {
 }
 
 #[test]
-#[ignore = "needs tests/compatibility"]
 fn python_client_of_the_readme_is_rejected_and_returns() {
     let (agent, payments) = (Agent::alone(&policy(QUICK_RECOVERY)), Web::start());
     let log = agent.plan().folder().join("calls.log");
@@ -53,20 +50,17 @@ fn python_client_of_the_readme_is_rejected_and_returns() {
 }
 
 #[test]
-#[ignore = "needs tests/compatibility"]
 fn java_shop_falls_back_and_returns() {
     let jar = Current.program("example-java.jar");
     assert_falls_back_and_returns(Command::new("java").args(["-XX:TieredStopAtLevel=1", "-jar"]).arg(jar));
 }
 
 #[test]
-#[ignore = "needs tests/compatibility"]
 fn node_shop_falls_back_and_returns() {
     assert_falls_back_and_returns(Command::new("node").arg(Current.root().join("client/node/example/server.mjs")));
 }
 
 #[test]
-#[ignore = "needs tests/compatibility"]
 fn go_shop_falls_back_and_returns() {
     assert_falls_back_and_returns(&mut Command::new(Current.program("example-go")));
 }

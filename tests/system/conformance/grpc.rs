@@ -33,7 +33,6 @@ macro_rules! suite {
     )*};
     ($adapter:ident; $($case:ident),*) => {$(
         #[test]
-        #[ignore = "needs Python with grpcio, and the libraries that tests/libraries builds"]
         fn $case() {
             super::$case(super::Adapter::$adapter);
         }

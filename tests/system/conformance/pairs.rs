@@ -35,7 +35,6 @@ macro_rules! table {
             use super::*;
             $(
                 #[test]
-                #[ignore = "needs Python, and the libraries that tests/libraries builds"]
                 fn $test() {
                     run(Language::$language, &$features);
                 }

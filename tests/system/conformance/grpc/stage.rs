@@ -6,7 +6,7 @@ use breaker_tests::harness::{Agent, library_program, policy, wait_for};
 use breaker_tests::tidy::root;
 
 use super::server::Server;
-use crate::conformance::application::Application;
+use crate::application::Application;
 
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Adapter {

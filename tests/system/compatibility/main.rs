@@ -4,6 +4,11 @@
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests fail like the tests themselves")]
 
+#[expect(dead_code, reason = "the conformance suite uses the rest")]
+#[path = "../conformance/application.rs"]
+mod application;
+#[path = "../conformance/example_programs.rs"]
+mod example_programs;
 mod examples;
 mod mixed;
 

@@ -1,16 +1,18 @@
 //! The conformance suite: the same cases against each of the five client libraries and a real agent.
 //!
-//! `tests/second-tier conformance::go` runs the cases of one language, and `conformance::pairs` the combined features.
-//! `conformance::grpc` has the cases of the gRPC interceptors.
+//! Each language has a module. `pairs` combines features, `grpc` has the cases of the gRPC interceptors, and `examples`
+//! runs the example programs. All need the built libraries.
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests fail like the tests themselves")]
 
 mod agent_loss;
-pub(crate) mod application;
+mod application;
 mod calls;
 mod choosing;
 mod closing;
 mod events;
+mod example_programs;
+mod examples;
 mod fallbacks;
 mod grpc;
 mod http;
@@ -136,7 +138,6 @@ macro_rules! suite {
     };
     ($language:ident; $($file:ident::$case:ident),*) => {$(
         #[test]
-        #[ignore = "needs Python, and the libraries that tests/libraries builds"]
         fn $case() {
             super::$file::$case(super::application::Language::$language);
         }

@@ -197,7 +197,6 @@ pub(crate) fn the_default_value_follows_reloads(language: Language) {
 
 /// All languages share one agent, because the notice takes ten seconds.
 #[test]
-#[ignore = "needs Python, and the libraries that tests/libraries builds"]
 fn only_a_fallback_that_no_library_uses_raises_a_notice() {
     let agent = Agent::alone("circuit_breaker: {fallback: {strategy: default_value, value: x}}");
     for language in [Language::Rust, Language::Python, Language::Java, Language::Node, Language::Go] {

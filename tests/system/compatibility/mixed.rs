@@ -9,10 +9,9 @@ use serde_json::Value;
 
 use super::Version::{self, Current, Released};
 use super::{DEADLINE, until};
-use crate::conformance::application::{Application, Language};
+use crate::application::{Application, Language};
 
 #[test]
-#[ignore = "needs tests/compatibility"]
 fn agents_trip_and_recover_together() {
     // The short window keeps a host from tripping by its own calls.
     let policy = policy("failure_threshold: off, sliding_window: {size: 1ms}, recovery_timeout: 1s");
@@ -42,7 +41,6 @@ fn agents_trip_and_recover_together() {
 }
 
 #[test]
-#[ignore = "needs tests/compatibility"]
 fn overrides_of_each_agent_reach_the_other() {
     let (hosts, _keys) = cluster(&[Released, Current], "");
     for host in &hosts {
@@ -68,7 +66,6 @@ fn overrides_of_each_agent_reach_the_other() {
 }
 
 #[test]
-#[ignore = "needs tests/compatibility"]
 fn upgrade_and_rollback_keep_overrides_keys_and_history() {
     let (mut hosts, keys) = cluster(&[Released; 3], &policy("failure_threshold: 3, recovery_timeout: 1h"));
     let mut rounds = Vec::new();
@@ -91,13 +88,11 @@ macro_rules! libraries {
             use super::{Current, Host, Language, Released, assert_outage};
 
             #[test]
-            #[ignore = "needs tests/compatibility"]
             fn released_library_obeys_current_agent() {
                 assert_outage(Language::$language, Released, &Host::alone(Current));
             }
 
             #[test]
-            #[ignore = "needs tests/compatibility"]
             fn current_library_obeys_released_agent() {
                 assert_outage(Language::$language, Current, &Host::alone(Released));
             }

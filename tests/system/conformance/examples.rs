@@ -1,0 +1,63 @@
+//! The example programs. Those for Java, Node and Go are built from their packages outside the repository.
+
+use std::process::Command;
+
+use breaker_client::State;
+use breaker_tests::harness::{Agent, Cluster, Web, WebHealth, example, library_program, policy, wait_for, wait_until};
+
+use super::example_programs::{Shop, assert_rust_examples};
+
+impl Shop {
+    fn falls_back(&self) -> bool {
+        self.price().starts_with("fallback")
+    }
+}
+
+#[test]
+fn three_applications_fall_back_together_and_return_along_the_ramp() {
+    // A step lasts a third of a second, so a slow machine needs many to see calls during the ramp.
+    let steps = Vec::from_iter((0..16).map(|step| format!("{}%", 40 + step))).join(", ");
+    let cluster = Cluster::start(3, &policy(&format!("recovery_timeout: 2s, ramp: {{steps: [{steps}]}}")));
+    let payments = Web::start();
+    let [mut java, mut node] = ["java", "node"].map(Command::new);
+    java.args(["-XX:TieredStopAtLevel=1", "-jar"]).arg(library_program("example-java.jar"));
+    node.arg(library_program("example-node/server.mjs"));
+    let commands = [java, node, Command::new(library_program("example-go"))];
+    let shops: Vec<Shop> = commands
+        .into_iter()
+        .zip(&cluster.agents)
+        .map(|(mut command, agent)| Shop::start(&mut command, agent, &payments))
+        .collect();
+    let all_are = |state| cluster.agents.iter().all(|agent| agent.service("payments").state == state);
+    assert!(!shops.iter().any(Shop::falls_back) && all_are(State::Closed));
+
+    payments.be(WebHealth::Failing);
+    wait_for("all hosts to reject calls", || {
+        assert!(shops.iter().all(Shop::falls_back));
+        cluster.agents.iter().all(|agent| agent.service("payments").rejected >= 20).then_some(())
+    });
+
+    payments.be(WebHealth::Well);
+    let watch_ramp = |shop: &Shop, agent: &Agent| {
+        let (mut allowed, mut rejected) = (false, false);
+        wait_until("the recovery", std::time::Duration::from_secs(120), || {
+            let state = agent.service("payments").state;
+            let fallbacks = (0..10).filter(|_| shop.falls_back()).count();
+            allowed |= state == State::Ramping && fallbacks < 10;
+            rejected |= state == State::Ramping && fallbacks > 0;
+            (state == State::Closed).then_some(())
+        });
+        assert!(allowed && rejected, "the ramp allows some calls ({allowed}) and rejects some ({rejected})");
+    };
+    std::thread::scope(|scope| {
+        for (shop, agent) in shops.iter().zip(&cluster.agents) {
+            scope.spawn(move || watch_ramp(shop, agent));
+        }
+    });
+    wait_for("all to answer", || (!shops.iter().any(Shop::falls_back)).then_some(()));
+}
+
+#[test]
+fn the_examples_do_what_they_say() {
+    assert_rust_examples(example);
+}
