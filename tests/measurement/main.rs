@@ -9,4 +9,5 @@ mod demo;
 mod eventful;
 mod hosts;
 mod one_host;
+mod proxies;
 mod simulator;

@@ -4,4 +4,5 @@ pub mod abuse;
 pub mod circles;
 pub mod harness;
 pub mod links;
+pub mod proxies;
 pub mod tidy;

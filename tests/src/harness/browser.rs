@@ -1,18 +1,21 @@
 //! A real browser without a window, driven by chromedriver over the W3C's WebDriver protocol.
 
+use std::hash::{BuildHasher, RandomState};
 use std::net::TcpListener;
 use std::process::{Child, Command, Stdio};
 
+use reqwest::Method;
+use reqwest::blocking::Client;
 use serde_json::{Value, json};
 
-use super::ctl::Ended;
 use super::folder::Folder;
-use super::wait::wait_for;
+use super::wait::{PATIENCE, wait_for};
 
 /// A browser with one page; ended on drop.
 #[derive(Debug)]
 pub struct Browser {
     driver: Child,
+    http: Client,
     session: String,
     _profile: Folder,
 }
@@ -23,13 +26,13 @@ impl Browser {
     /// # Panics
     /// If there is no chromedriver or no Chromium, by their names.
     pub fn open(url: &str) -> Self {
-        // It listens on 127.0.0.1, where the other tests' connections occupy many ports.
-        let port = TcpListener::bind("127.0.0.1:0").and_then(|free| free.local_addr()).expect("a port is free").port();
+        let port = free_port();
         let mut command = Command::new("chromedriver");
         command.arg(format!("--port={port}")).stdin(Stdio::null());
         let driver = command.spawn().expect("chromedriver is missing: `apt-get install chromium-driver`");
         let driver_url = format!("http://127.0.0.1:{port}");
-        wait_for("chromedriver", || post(&driver_url, "GET", &Value::Null));
+        let http = Client::builder().no_proxy().timeout(PATIENCE).build().expect("the settings are valid");
+        wait_for("chromedriver", || send(&http, &driver_url, Method::GET, &Value::Null));
         let profile = Folder::new();
         let mut args = vec![
             "--headless=new".to_owned(),
@@ -38,6 +41,8 @@ impl Browser {
             "--no-first-run".to_owned(),
             "--disable-background-networking".to_owned(),
             "--disable-sync".to_owned(),
+            "--disable-extensions".to_owned(),
+            "--disable-component-update".to_owned(),
             format!("--user-data-dir={}", profile.join("profile").display()),
         ];
         // Chromium does not start as root with its sandbox.
@@ -45,9 +50,9 @@ impl Browser {
             args.push("--no-sandbox".to_owned());
         }
         let wanted = json!({"capabilities": {"alwaysMatch": {"goog:chromeOptions": {"args": args}}}});
-        let made = post(&format!("{driver_url}/session"), "POST", &wanted).expect("chromedriver answers");
+        let made = send(&http, &format!("{driver_url}/session"), Method::POST, &wanted).expect("chromedriver answers");
         let id = made["sessionId"].as_str().unwrap_or_else(|| panic!("`apt-get install chromium`: {made}"));
-        let browser = Self { driver, session: format!("{driver_url}/session/{id}"), _profile: profile };
+        let browser = Self { driver, http, session: format!("{driver_url}/session/{id}"), _profile: profile };
         browser.ask("url", &json!({"url": url}));
         browser
     }
@@ -88,7 +93,8 @@ impl Browser {
     }
 
     fn ask(&self, what: &str, body: &Value) -> Value {
-        let answer = post(&format!("{}/{what}", self.session), "POST", body).expect("chromedriver answers");
+        let answer =
+            send(&self.http, &format!("{}/{what}", self.session), Method::POST, body).expect("chromedriver answers");
         assert!(answer.get("error").is_none(), "{answer}");
         answer
     }
@@ -97,19 +103,21 @@ impl Browser {
 impl Drop for Browser {
     fn drop(&mut self) {
         // It takes the browser along.
-        let _ = post(&self.session, "DELETE", &Value::Null);
+        let _ = send(&self.http, &self.session, Method::DELETE, &Value::Null);
         let _ = self.driver.kill();
         let _ = self.driver.wait();
     }
 }
 
+/// A port for chromedriver. It listens on 127.0.0.1, where any connection could take an ephemeral port first.
+fn free_port() -> u16 {
+    let mut below_ephemeral = std::iter::repeat_with(|| 20_000 + (RandomState::new().hash_one(()) % 12_000) as u16);
+    below_ephemeral.find(|port| TcpListener::bind(("127.0.0.1", *port)).is_ok()).expect("the candidates never end")
+}
+
 /// The value of an answer; nothing if there is none.
-fn post(url: &str, method: &str, body: &Value) -> Option<Value> {
-    let mut curl = Command::new("curl");
-    curl.args(["-sS", "--max-time", "60", "--request", method]);
-    if !body.is_null() {
-        curl.args(["--json", &body.to_string()]);
-    }
-    let ended = Ended::of(curl.arg(url));
-    serde_json::from_str::<Value>(&ended.out).ok().map(|answer| answer.get("value").cloned().unwrap_or(answer))
+fn send(http: &Client, url: &str, method: Method, body: &Value) -> Option<Value> {
+    let body = if body.is_null() { String::new() } else { body.to_string() };
+    let answer = http.request(method, url).body(body).send().ok()?.text().ok()?;
+    serde_json::from_str::<Value>(&answer).ok().map(|answer| answer.get("value").cloned().unwrap_or(answer))
 }

@@ -20,8 +20,10 @@ fn click(browser: &Browser, selector: &str) {
     browser.run(&format!("document.querySelector({selector:?}).click()"));
 }
 
-fn count(browser: &Browser, selector: &str) -> Option<u64> {
-    browser.run(&format!("return document.querySelectorAll({selector:?}).length")).as_u64()
+/// Waits until a selector has so many matches.
+fn has(browser: &Browser, selector: &str, count: u64) {
+    let script = format!("return document.querySelectorAll({selector:?}).length");
+    wait_for(&format!("{count} of {selector}"), || (browser.run(&script) == count).then_some(()));
 }
 
 fn with_page(node: &str, config: &str) -> Plan {
@@ -58,7 +60,8 @@ fn an_outage_elsewhere_is_explained_on_each_page_of_a_phone() {
     shows(&browser, "#events", &["opened: 10 failures in a row"]);
     shows(&browser, "#policy", &["recovery_timeout: 10m"]);
     shows(&browser, "#incidents", &["pay: HTTP 503, on 1 host, ongoing"]);
-    assert_eq!((count(&browser, "#charts canvas"), count(&browser, ".lane .open")), (Some(2), Some(1)));
+    has(&browser, "#charts canvas", 2);
+    has(&browser, ".lane .open", 1);
     fits();
 
     click(&browser, "#to-hosts");
@@ -95,7 +98,7 @@ fn a_limit_on_a_closed_breaker_is_shown_with_its_setting() {
     click(&browser, "[data-service=pay] a");
     shows(&browser, "#rejections", &["caller rejected 1 call to pay", "Limit: 1.", "max_concurrent: 1 (", ".yaml:"]);
     shows(&browser, "#events", &["rejecting calls: 1 call in flight"]);
-    assert_eq!(count(&browser, ".lane .limited"), Some(1));
+    has(&browser, ".lane .limited", 1);
 }
 
 #[test]
@@ -121,11 +124,11 @@ fn ten_thousand_services_show_the_most_urgent_and_can_be_searched() {
     let browser = Browser::open(&agent.http());
     shows(&browser, "#services tbody tr", &["service-9999", "connection errors"]);
     shows(&browser, "#counts", &["9,999 healthy"]);
-    assert_eq!(count(&browser, "#services tbody tr"), Some(100));
+    has(&browser, "#services tbody tr", 100);
     browser.run(
         "const box = document.querySelector('#filter'); box.value = 'E-777'; box.dispatchEvent(new Event('input'))",
     );
-    wait_for("the matches", || (count(&browser, "#services tbody tr") == Some(10)).then_some(()));
+    has(&browser, "#services tbody tr", 10);
 }
 
 /// Stops nginx on drop.

@@ -47,6 +47,7 @@ fn schemathesis_finds_no_answer_that_the_description_does_not_have() {
         "--exclude-tag",
         "proxies",
     ]);
+    command.args(["--request-timeout", "60", "--suppress-health-check", "too_slow"]);
     let output = command.current_dir(folder.join(".")).stdin(Stdio::null()).output();
     let output = output.expect("schemathesis is missing: `pip install schemathesis`");
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stdout));

@@ -1,4 +1,7 @@
-//! Tests that need root or another program. `tests/second-tier` installs the prerequisites and runs them.
+//! Tests with other programs. `cargo test` runs them only by name: `--test external`.
+//!
+//! They need root, IPv6 on loopback, and `net.unix.max_dgram_qlen` of at least 512. They also need Chromium,
+//! chromedriver, curl, Envoy, HAProxy, iproute2, nginx, openssl, Prometheus, schemathesis, tmux and unshare.
 
 mod dashboard;
 mod http;

@@ -2,19 +2,22 @@
 //! their own tests. Muted and unpublished services are what their policies say.
 
 use std::process::{Child, Command, Stdio};
+use std::time::Duration;
 
-use breaker_tests::harness::{Agent, Ended, Folder, Plan, free_address, wait_for};
+use breaker_client::wire::CallReport;
+use breaker_tests::harness::{Agent, Ended, Folder, Plan, free_address};
+use breaker_tests::proxies::wait_paced;
 use breaker_tests::tidy::root;
 use serde_json::{Value, json};
 
 const CONFIG: &str = "
-circuit_breaker: {failure_threshold: 3}
+circuit_breaker: {failure_threshold: 3, recovery_timeout: 1h}
 services:
   hidden: {circuit_breaker: {monitoring: {metrics_enabled: false}}}
   muted: {circuit_breaker: {monitoring: {alerts_enabled: false}}}
 ";
 
-/// A Prometheus that reads one agent four times a second; ended on drop.
+/// A Prometheus that reads one agent once a second; ended on drop.
 struct Prometheus {
     child: Child,
     address: String,
@@ -26,7 +29,7 @@ impl Prometheus {
         let (folder, own) = (Folder::new(), free_address().to_string());
         let target = agent.http().replace("http://", "");
         let config = json!({
-            "global": {"scrape_interval": "250ms", "scrape_timeout": "250ms"},
+            "global": {"scrape_interval": "1s", "scrape_timeout": "1s"},
             "rule_files": [root().join("agent/packaging/prometheus/alerts.yaml")],
             "scrape_configs": [{"job_name": "breakerd", "static_configs": [{"targets": [target]}]}],
         });
@@ -42,7 +45,7 @@ impl Prometheus {
     /// What a query gives, or why it gives nothing.
     fn query(&self, query: &str) -> Result<Vec<Value>, String> {
         let mut curl = Command::new("curl");
-        curl.args(["-sS", "--max-time", "5", "--get", "--data-urlencode", &format!("query={query}")]);
+        curl.args(["-sS", "--max-time", "60", "--get", "--data-urlencode", &format!("query={query}")]);
         let ended = Ended::of(curl.arg(format!("http://{}/api/v1/query", self.address)));
         let answer: Value = serde_json::from_str(&ended.out).map_err(|_not_up| ended.err)?;
         let result = answer["data"]["result"].as_array().cloned();
@@ -77,16 +80,18 @@ fn prometheus_reads_what_the_dashboard_and_the_alerts_ask_for() {
     }
     let prometheus = Prometheus::start(&agent);
     let value = |query: &str| prometheus.query(query).ok()?.first()?["value"][1].as_str()?.parse::<f64>().ok();
-    wait_for("Prometheus to have read the agent", || {
-        (value(r#"breakerd_state{service="pay",state="open"}"#) == Some(1.0)).then_some(())
+    // A scrape that times out makes all series stale, so the queries look back.
+    let last = |series: &str| value(&format!("last_over_time({series}[1h])"));
+    wait_paced("Prometheus to have read the agent", || {
+        (last(r#"breakerd_state{service="pay",state="open"}"#) == Some(1.0)).then_some(())
     });
-    assert_eq!(value(r#"breakerd_calls_total{service="pay",outcome="failure"}"#), Some(3.0));
-    assert_eq!(value(r#"breakerd_not_permitted_calls_total{service="pay",evidence="own"}"#), Some(1.0));
-    assert_eq!(value(r#"breakerd_failed_calls_prevented_total{service="pay"}"#), Some(0.5), "it may be back");
-    assert_eq!(value("breakerd_alerts_muted"), Some(1.0));
-    assert_eq!(prometheus.query(r#"breakerd_state{service="hidden"}"#), Ok(Vec::new()));
+    assert_eq!(last(r#"breakerd_calls_total{service="pay",outcome="failure"}"#), Some(3.0));
+    assert_eq!(last(r#"breakerd_not_permitted_calls_total{service="pay",evidence="own"}"#), Some(1.0));
+    assert_eq!(last(r#"breakerd_failed_calls_prevented_total{service="pay"}"#), Some(0.5), "it may be back");
+    assert_eq!(last("breakerd_alerts_muted"), Some(1.0));
+    assert_eq!(prometheus.query(r#"last_over_time(breakerd_state{service="hidden"}[1h])"#), Ok(Vec::new()));
     assert_eq!(
-        value("scrape_samples_scraped - scrape_samples_post_metric_relabeling"),
+        value("max_over_time(scrape_samples_scraped[1h]) - max_over_time(scrape_samples_post_metric_relabeling[1h])"),
         Some(0.0),
         "none is there twice"
     );
@@ -98,16 +103,14 @@ fn prometheus_reads_what_the_dashboard_and_the_alerts_ask_for() {
         let query = query.replace("$service", ".*").replace("$__range", "1m").replace("$__rate_interval", "10s");
         prometheus.query(&query).unwrap_or_else(|error| panic!("{query}: {error}"));
     }
-    let rejecting = r#"count(count by (service) (breakerd_state{state=~"open|half_open"} == 1))"#;
+    let rejecting = r#"count(count by (service) (last_over_time(breakerd_state{state=~"open|half_open"}[1h]) == 1))"#;
     assert_eq!(value(rejecting), Some(2.0), "pay and muted");
 }
 
 #[test]
 fn promtool_accepts_the_metrics() {
     let agent = Plan::new("web-07", CONFIG).flags(&["--gossip-listen", "off"]).start();
-    for service in ["pay", r#"a"b\c"#] {
-        (0..25).for_each(|_| assert_eq!(agent.ctl(&["run", service, "--", "true"]).code, 0));
-    }
+    agent.report(&["pay", r#"a"b\c"#], &CallReport::success().took(Duration::from_millis(10)), 25);
     let metrics = agent.http_socket().get("/metrics").send().body;
     assert!(metrics.contains("breakerd_latency_seconds{"), "{metrics}");
     let folder = Folder::new();

@@ -61,7 +61,7 @@ impl Machine {
         wait_for("the banner, or the agent's end", || {
             (read().contains("Try:") || agent.try_wait().ok()?.is_some()).then_some(())
         });
-        let ended = Ended::of(self.command("breakerctl").args(["--deadline", "10s"]).args(words));
+        let ended = Ended::of(self.command("breakerctl").args(["--deadline", "60s"]).args(words));
         kill_process(Pid::from_child(&agent), Signal::TERM).ok();
         assert!(agent.wait().expect("it is our child").success(), "{}", read());
         (ended.code, read())

@@ -51,7 +51,7 @@ fn a_check_with_an_unsupported_algorithm_cannot_start() {
         let server = Server(openssl(serve).stdout(Stdio::null()).stderr(Stdio::null()).spawn().expect("openssl runs"));
         wait_for(name, || TcpStream::connect(address).ok());
         let tls = format!("tls: {{ca_file: {}, server_name: pay}}", folder.join(&ca).display());
-        let check = format!("tcp: '{address}', interval: 5s, timeout: 4s, {tls}");
+        let check = format!("tcp: '{address}', interval: 2m, timeout: 60s, {tls}");
         config.push(format!("  {name}: {{circuit_breaker: {{health_check: {{{check}}}}}}}"));
         server
     });

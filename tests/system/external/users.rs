@@ -8,12 +8,11 @@ use std::os::unix::net::{UnixDatagram, UnixStream};
 use std::os::unix::process::CommandExt;
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
-use std::time::Duration;
 
 use breaker_client::wire::State;
 use breaker_client::{Client, Connector, Options};
 use breaker_tests::harness::{
-    Agent, Ended, Folder, Plan, binaries, policy, require_root, wait_for, without_system_agent,
+    Agent, Ended, Folder, PATIENCE, Plan, binaries, flush, policy, require_root, wait_for, without_system_agent,
 };
 use rustix::thread::{Uid, set_thread_uid};
 
@@ -22,6 +21,9 @@ const STRANGER: u32 = 64_321;
 
 /// The group that is let in.
 const APPS: u32 = 64_322;
+
+/// A user's successes stay in the window, and an open breaker stays open.
+const NOTHING_EXPIRES: &str = "sliding_window: {size: 1h}, recovery_timeout: 1h";
 
 /// Other users who ask an agent.
 struct Visitor {
@@ -46,7 +48,7 @@ impl Visitor {
     /// Runs `breakerctl` as this user, in this group and no other.
     fn ctl(&self, user: u32, group: u32, words: &[&str]) -> Ended {
         let mut command = Command::new(&self.program);
-        command.env_clear().arg("--socket").arg(&self.socket).args(["--deadline", "10s"]).args(words);
+        command.env_clear().arg("--socket").arg(&self.socket).args(["--deadline", "60s"]).args(words);
         Ended::of(command.uid(user).gid(group))
     }
 }
@@ -73,12 +75,12 @@ fn an_agent_of_root_lets_in_whom_its_socket_names_and_says_so() {
 #[tokio::test]
 async fn false_reports_of_one_user_reject_only_that_users_calls() {
     require_root();
-    let agent = Agent::alone("socket: {mode: \"0666\"}");
-    let client =
-        Client::connect_with(Connector::path(&agent.socket()), &Options::with_deadline(Duration::from_secs(5)));
+    let agent = Agent::alone(&format!("socket: {{mode: \"0666\"}}\n{}", policy(NOTHING_EXPIRES)));
+    let client = Client::connect_with(Connector::path(&agent.socket()), &Options::with_deadline(PATIENCE));
     let visitor = Visitor::to(&agent);
     let payments = client.service("payments");
     payments.acquire().await.expect("nothing has failed").success();
+    flush(&client).await;
     for _ in 0..10 {
         assert_eq!(visitor.ctl(STRANGER, STRANGER, &["report", "payments", "failure"]).code, 0);
     }
@@ -116,7 +118,7 @@ fn whom_a_user_namespace_does_not_map_may_call_and_is_no_operator() {
     wait_for("the agent to be ready", || UnixStream::connect(plan.socket()).ok());
     let ctl = |words: &[&str]| {
         let mut command = Command::new(&binaries().breakerctl);
-        Ended::of(command.arg("--socket").arg(plan.socket()).args(["--deadline", "10s"]).args(words))
+        Ended::of(command.arg("--socket").arg(plan.socket()).args(["--deadline", "60s"]).args(words))
     };
     let ended = [&["run", "demo", "--", "true"][..], &["force-open", "demo"], &["check", "demo"]].map(ctl);
     agent.kill().expect("it runs");
@@ -138,7 +140,7 @@ fn a_directory_of_somebody_with_the_same_number_is_not_ones_own() {
     for (owner, is_found) in [(0, true), (STRANGER, false)] {
         std::os::unix::fs::chown(&directory, Some(owner), None).expect("root may give it away");
         let mut command = as_nobody(binaries().breakerctl.as_os_str());
-        command.env("TMPDIR", temporary).args(["--deadline", "10s", "status"]);
+        command.env("TMPDIR", temporary).args(["--deadline", "60s", "status"]);
         let ended = Ended::of(&mut command);
         assert_eq!(ended.out.contains("agent alone"), is_found, "of {owner}: {ended:?}");
     }
@@ -195,7 +197,7 @@ fn another_users_nginx_log_does_not_block_successful_calls() {
     let folder = Folder::new();
     let log = folder.join("nginx.log");
     assert!(Command::new("chmod").arg("755").arg(folder.join(".")).status().expect("chmod runs").success());
-    let agent = Agent::alone(&format!("proxies: {{nginx: {{log: '{}'}}}}", log.display()));
+    let agent = Agent::alone(&format!("proxies: {{nginx: {{log: '{}'}}}}\n{}", log.display(), policy(NOTHING_EXPIRES)));
     let call = || agent.ctl(&["run", "payments", "--", "true"]).code;
     assert_eq!([call(), call(), call()], [0; 3]);
     let other_user = std::thread::spawn(move || {

@@ -2,7 +2,7 @@
 //!
 //! A control plane is slow to start, so each mode of the chart has one test, which follows an installation through its
 //! life. `BREAKERD_IMAGE` names an image to test; by default, one is built from the programs under test.
-//! `tests/second-tier kubernetes` runs both tests.
+//! They run before a release, and need root, Kubernetes, helm, buildah, runc and dnsmasq.
 //!
 //! - Helm installs the chart on a real API server, which admits the example's pods under the Pod Security level
 //!   `restricted`. The controller manager binds the claim, and replaces the DaemonSet's agents although two nodes are

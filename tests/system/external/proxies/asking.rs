@@ -22,16 +22,23 @@ const SERVICE: &str = "x-breaker-service";
 #[test]
 fn a_proxy_that_tells_nothing_is_given_no_permits() {
     let config = policy("failure_threshold: 3, recovery_timeout: 1s, ramp: off");
-    let config = format!("{config}\nservices: {{checkout: {{circuit_breaker: {{enforce: 0%}}}}}}");
+    let services = "checkout: {circuit_breaker: {enforce: 0%}}, ledger: {circuit_breaker: {recovery_timeout: 1h}}";
+    let config = format!("{config}\nservices: {{{services}}}");
     let flags = ["--gossip-listen", "off", "--http-listen", "127.0.0.1:0"];
     let agent = Plan::new("web-07", &config).flags(&flags).start();
     let none = String::new();
     assert_eq!(ask(&agent, "nginx/acquire", "payments"), (200, none.clone()), "nobody knows it");
-    for service in ["payments", "checkout"].repeat(3) {
+    for service in ["payments", "checkout", "ledger"].repeat(3) {
         assert_ne!(agent.ctl(&["run", service, "--", "false"]).code, 0);
     }
-    assert_eq!(ask(&agent, "nginx/ask", "payments"), (403, "1".to_owned()));
-    assert_eq!(ask(&agent, "envoy/ask", "payments"), (429, "1".to_owned()));
+    for (path, rejected) in [("nginx/ask", 403), ("envoy/ask", 429)] {
+        let (status, retry_after) = ask(&agent, path, "ledger");
+        assert!(
+            status == rejected && (3_000..=3_600).contains(&retry_after.parse().unwrap()),
+            "{status} {retry_after}"
+        );
+        assert_eq!(ask(&agent, path, "payments"), (rejected, "1".to_owned()));
+    }
     assert_eq!(ask(&agent, "nginx/ask", "checkout"), (200, none.clone()), "its policy rejects nothing");
     wait_for("the service to be probed", || (agent.service("payments").state == State::HalfOpen).then_some(()));
     assert_eq!(ask(&agent, "nginx/ask", "checkout"), (200, none.clone()));

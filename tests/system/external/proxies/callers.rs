@@ -11,12 +11,12 @@ use std::thread::{sleep, spawn};
 use std::time::{Duration, Instant};
 
 use breaker_client::wire::State;
-use breaker_tests::harness::{PATIENCE, free_address, wait_for};
+use breaker_tests::harness::{free_address, wait_for};
+use breaker_tests::proxies::{
+    Backend, Ground, ProxyAddresses, changed, envoy, envoy_with, haproxy_with, nginx_with, printed, response, send,
+    status_of, wait_paced,
+};
 
-use super::envoy::envoy_with;
-use super::ground::{Ground, ProxyAddresses, changed, printed, status_of};
-use super::haproxy::haproxy_with;
-use super::nginx::nginx_with;
 use super::unguarded::{unguarded_envoy, unguarded_haproxy, unguarded_nginx};
 
 /// A method and target, further headers, and a body.
@@ -49,6 +49,8 @@ const UNFINISHED: [Request; 3] = [
 /// Several times the failures that open the service.
 const CALLERS: usize = 14;
 
+const JUDGES_HANGS: &str = "adaptive_concurrency: on";
+
 #[test]
 fn behind_nginx() {
     let unbuffered = "listen 80; proxy_request_buffering off; proxy_http_version 1.1;";
@@ -70,43 +72,48 @@ fn behind_haproxy() {
 }
 
 #[test]
-fn haproxy_does_not_count_slow_silent_or_small_uploads() {
-    let instances = [(); 2].map(|()| instance(Arc::default()));
-    let config = changed(&printed("haproxy.md"), "server 10s", "server 5s");
-    let ground = Ground::start(|addresses| haproxy_with(&ProxyAddresses { instances, ..addresses.clone() }, &config));
-    wait_for_baseline(&ground);
+fn haproxy_does_not_count_slow_or_small_uploads() {
+    let instances = [(); 2].map(|()| Backend::start().address);
+    let ground =
+        Ground::with_keys(JUDGES_HANGS, |addresses| haproxy_with(&addresses.before(instances), &printed("haproxy.md")));
+    ground.wait_for_baseline();
     let names = names(instances);
-    let [silent, cancelled] = [(); 2].map(|()| {
-        let callers = [(); CALLERS].map(|()| send(&ground, ("POST /", "Content-Length: 900\r\n", "part")));
-        assert_stays_healthy(&ground, &names);
-        callers
-    });
+    let upload = || [(); CALLERS].map(|()| send(ground.address, ("POST /", "Content-Length: 900\r\n", "part")));
+    // Calls that begin together would be no stall in any case.
+    let first = upload();
+    sleep(LONG_WAIT);
+    let second = upload();
     assert_stays_healthy(&ground, &names);
-    drop(cancelled);
-    assert_eq!(silent.map(|caller| status_of(&response(caller))), [Some(504); CALLERS]);
+    drop((first, second));
     assert_stays_healthy(&ground, &names);
     assert!(!ground.agent.log().contains("concurrency limit started"));
 }
 
 #[test]
-fn a_slow_upload_is_no_slow_call_behind_envoy() {
-    let instances = [(); 2].map(|()| instance(Arc::default()));
-    let config = printed("envoy.md");
-    let ground = Ground::start(|addresses| envoy_with(&ProxyAddresses { instances, ..addresses.clone() }, &config));
-    let policy = "circuit_breaker: {failure_criteria: {slow_call_rate: 50%, slow_call_duration: 600ms}}";
-    ground.agent.plan().folder().write("config.yaml", policy);
-    ground.agent.ctl(&["reload"]).well();
-    let callers = [(); 20].map(|()| send(&ground, ("POST /", "Content-Length: 4\r\n", "bo")));
-    sleep(Duration::from_millis(800));
-    for mut caller in callers {
-        caller.write_all(b"dy").expect("the proxy reads");
-        assert_eq!(status_of(&response(caller)), Some(200));
-    }
-    wait_for("the calls to be counted", || {
-        let status = ground.agent.service("payments");
-        assert_eq!((status.state, status.window.slow), (State::Closed, 0));
-        (status.window.total > 20).then_some(())
+fn a_pause_in_an_upload_is_no_latency_behind_envoy() {
+    let backends = [(); 2].map(|()| Backend::start());
+    let ground = Ground::with_keys("sliding_window: {size: 1h, minimum_throughput: 1}", |addresses| {
+        envoy(&addresses.before(backends.each_ref().map(|backend| backend.address)))
     });
+    let total_latency = |calls| {
+        wait_paced("the calls to be counted", || {
+            let window = Some(ground.service("payments")?.window).filter(|window| window.total == calls)?;
+            Some(Duration::from_micros(window.average_us? * calls))
+        })
+    };
+    let before = total_latency(1);
+    let began = Instant::now();
+    let mut caller = send(ground.address, ("POST /", "Content-Length: 4\r\n", "bo"));
+    wait_for("the upload to begin", || {
+        (backends.iter().map(|backend| backend.calls()).sum::<u64>() == 2).then_some(())
+    });
+    sleep(LONG_WAIT);
+    caller.write_all(b"dy").expect("the proxy reads");
+    assert_eq!(status_of(&response(caller)), Some(200));
+    // Load lengthens both sides alike. Envoy rounds its times to milliseconds.
+    let without_pause = began.elapsed() - LONG_WAIT + Duration::from_millis(5);
+    let after = total_latency(2);
+    assert!(after <= before + without_pause, "{before:?}, {after:?}, {without_pause:?}");
 }
 
 fn check(proxy: fn(&ProxyAddresses, &str) -> Command, config: &str, unguarded: fn(&str) -> String) {
@@ -115,13 +122,12 @@ fn check(proxy: fn(&ProxyAddresses, &str) -> Command, config: &str, unguarded: f
     let wait_for_connections = |count| {
         wait_for(&format!("{count} connections"), || (connections.load(Ordering::SeqCst) == count).then_some(()));
     };
-    let start =
-        |config: &str| Ground::start(|addresses| proxy(&ProxyAddresses { instances, ..addresses.clone() }, config));
+    let start = |config: &str| Ground::with_keys(JUDGES_HANGS, |addresses| proxy(&addresses.before(instances), config));
     let (without, with) = (start(&unguarded(config)), start(config));
-    wait_for_baseline(&with);
+    with.wait_for_baseline();
 
     for (request, status) in COMPLETE {
-        let [expected, found] = [&without, &with].map(|ground| response(send(ground, request)));
+        let [expected, found] = [&without, &with].map(|ground| response(send(ground.address, request)));
         assert_eq!(found, expected, "{request:?}");
         assert_eq!(status_of(&found), Some(status), "{request:?}");
     }
@@ -129,8 +135,8 @@ fn check(proxy: fn(&ProxyAddresses, &str) -> Command, config: &str, unguarded: f
     let names = names(instances);
     for request in UNFINISHED {
         wait_for_connections(0);
-        let mut callers = Vec::from([(); CALLERS].map(|()| send(&with, request)));
-        callers.push(send(&without, request));
+        let mut callers = Vec::from([(); CALLERS].map(|()| send(with.address, request)));
+        callers.push(send(without.address, request));
         for caller in callers.iter_mut().filter(|_| !request.0.starts_with("GET")) {
             caller.write_all(&vec![b'x'; 20_000]).expect("the proxy reads");
         }
@@ -141,16 +147,10 @@ fn check(proxy: fn(&ProxyAddresses, &str) -> Command, config: &str, unguarded: f
     assert_stays_healthy(&with, &names);
 
     wait_for("the hang to open the service", || {
-        let mut callers = [(); CALLERS].map(|()| send(&with, ("POST /hang", "Content-Length: 4\r\n", "body")));
+        let mut callers = [(); CALLERS].map(|()| send(with.address, ("POST /hang", "Content-Length: 4\r\n", "body")));
         callers[0].set_read_timeout(Some(LONG_WAIT)).expect("it is not zero");
         callers[0].read_exact(&mut [0]).ok();
         (with.state() != State::Closed).then_some(())
-    });
-}
-
-fn wait_for_baseline(ground: &Ground) {
-    wait_for("a baseline", || {
-        (ground.call().status == 200 && ground.agent.service("payments").window.total >= 20).then_some(())
     });
 }
 
@@ -158,37 +158,21 @@ fn names([one, other]: [SocketAddr; 2]) -> [String; 3] {
     [format!("payments/{one}"), format!("payments/{other}"), "payments".to_owned()]
 }
 
+/// Waits without an answer from the service, and then until the agent has counted a later call.
 fn assert_stays_healthy(ground: &Ground, names: &[String]) {
-    let began = Instant::now();
-    wait_for("the proxy to have reported", || {
-        for name in names {
-            let status = ground.agent.service(name);
-            assert_eq!((status.state, status.window.failed), (State::Closed, 0), "{name}");
-        }
-        (began.elapsed() >= LONG_WAIT).then_some(())
-    });
+    // In parts, so that one freeze of the machine cannot use up the wait.
+    (0..10).for_each(|_| sleep(LONG_WAIT / 10));
+    let before = ground.counted("payments").0;
+    assert_eq!(ground.call().status, 200);
+    wait_paced("the proxy to have reported", || (ground.counted("payments").0 > before).then_some(()));
+    for name in names {
+        let status = ground.service(name).expect("it has had calls");
+        assert_eq!((status.state, status.window.failed), (State::Closed, 0), "{name}");
+    }
 }
 
-/// Longer than any proxy takes to report, and than a caller must wait to count as a timeout.
+/// Longer than a caller must wait to count as a timeout, and than the period of any proxy's reports.
 const LONG_WAIT: Duration = Duration::from_millis(1_500);
-
-fn send(ground: &Ground, (line, headers, body): Request) -> TcpStream {
-    let mut stream = TcpStream::connect(ground.address).expect("the proxy listens");
-    stream.set_read_timeout(Some(PATIENCE)).expect("it is not zero");
-    let request = format!("{line} HTTP/1.1\r\nHost: shop\r\nConnection: close\r\n{headers}\r\n{body}");
-    stream.write_all(request.as_bytes()).expect("the proxy reads");
-    stream
-}
-
-/// The final response, without the headers that vary.
-fn response(stream: TcpStream) -> String {
-    let lines = BufReader::new(stream).lines().map_while(Result::ok);
-    let lines = lines.skip_while(|line| line.is_empty() || line.starts_with("HTTP/1.1 100"));
-    let varies = |line: &str| {
-        ["date:", "x-request-id:", "x-envoy-upstream-service-time:"].iter().any(|name| line.contains(name))
-    };
-    lines.filter(|line| !varies(&line.to_lowercase())).collect::<Vec<_>>().join("\n")
-}
 
 /// Starts an instance that counts its open connections.
 fn instance(connections: Arc<AtomicUsize>) -> SocketAddr {

@@ -4,61 +4,46 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use breaker_client::wire::State;
-use breaker_tests::harness::{Ended, Folder, WebHealth, free_address, wait_for};
+use breaker_tests::harness::{Ended, Folder, WebHealth, free_address};
+use breaker_tests::proxies::{
+    Ground, ProxyAddresses, between, changed, envoy, envoy_as_written, envoy_with, exchange, printed, wait_paced,
+};
 use rustix::process::Signal;
 use serde_json::json;
 
-use super::ground::{
-    Ground, ProxyAddresses, a_service_is_rejected_until_probes_succeed, between, changed, exchange, printed,
-    without_an_agent_calls_go,
-};
+use super::outages::{a_service_is_left_alone, a_service_is_rejected_until_probes_succeed, without_an_agent_calls_go};
 
 /// The status of a rejected call.
 const REJECTED: u16 = 429;
 
-pub(crate) fn envoy(addresses: &ProxyAddresses) -> Command {
-    envoy_with(addresses, &printed("envoy.md"))
-}
-
-pub(crate) fn envoy_with(addresses: &ProxyAddresses, config: &str) -> Command {
-    let ProxyAddresses { address, instances: [one, other], http, folder, .. } = addresses;
-    let with_port = |ip: String, port: u16| format!("address: {ip}, port_value: {port}");
-    let page = config
-        .replace("address: 127.0.0.1, port_value: 10000", &with_port(address.ip().to_string(), address.port()))
-        .replace("address: 10.0.0.5, port_value: 8080", &with_port(one.ip().to_string(), one.port()))
-        .replace("address: 10.0.0.6, port_value: 8080", &with_port(other.ip().to_string(), other.port()))
-        .replace("/run/breakerd/http.sock", &http.display().to_string());
-    let config = folder.join("envoy.yaml");
-    std::fs::write(&config, page).expect("the folder is the test's own");
-    let mut command = Command::new("envoy");
-    command.arg("--config-path").arg(config).args(["--concurrency", "2", "--log-level", "warning"]);
-    // Otherwise several on one host would share a piece of memory.
-    command.arg("--disable-hot-restart");
-    command
+#[test]
+fn envoy_leaves_a_failed_service_alone() {
+    let answer = a_service_is_left_alone(envoy, REJECTED);
+    assert!(answer.retry_after.is_some_and(|seconds| (3_000..=3_600).contains(&seconds)), "{answer:?}");
 }
 
 #[test]
 fn envoy_rejects_a_service_until_probes_succeed() {
-    a_service_is_rejected_until_probes_succeed(&Ground::start(envoy), REJECTED);
+    a_service_is_rejected_until_probes_succeed(envoy, REJECTED);
 }
 
 #[test]
 fn an_instance_that_fails_gets_no_calls_until_it_is_well() {
-    let ground = Ground::start(envoy);
+    let ground = Ground::with_keys("recovery_timeout: 1s", envoy);
     ground.instances[0].be(WebHealth::Failing);
     let is_left_out = |ground: &Ground| {
         let before = ground.answered()[0];
         let all_well = (0..6).all(|_| ground.call().status == 200);
         all_well && ground.answered()[0] == before
     };
-    wait_for("the instance to be left out", || is_left_out(&ground).then_some(()));
+    wait_paced("the instance to be left out", || is_left_out(&ground).then_some(()));
     assert_eq!(ground.state(), State::Closed, "the other one is well");
     ground.instances[0].be(WebHealth::Well);
-    wait_for("the instance to be back", || {
+    wait_paced("the instance to be back", || {
         ground.call();
-        (ground.agent.service(&ground.instance(0)).state == State::Closed).then_some(())
+        ground.service(&ground.instance(0)).filter(|status| status.state == State::Closed)
     });
-    assert!(!is_left_out(&ground));
+    wait_paced("the instance to get calls", || (!is_left_out(&ground)).then_some(()));
 }
 
 #[test]
@@ -86,9 +71,9 @@ fn an_endpoint_that_leaves_discovery_gets_no_calls() {
         publish(started.insert(addresses.clone()), 2);
         envoy_with(addresses, &config)
     });
-    wait_for("the endpoint to get calls", || (calls_to(&ground, 1) > 0).then_some(()));
+    wait_paced("the endpoint to get calls", || (calls_to(&ground, 1) > 0).then_some(()));
     publish(&started.expect("Envoy was started"), 1);
-    wait_for("the endpoint to get no calls", || (calls_to(&ground, 1) == 0).then_some(()));
+    wait_paced("the endpoint to get no calls", || (calls_to(&ground, 1) == 0).then_some(()));
 }
 
 #[test]
@@ -96,17 +81,17 @@ fn the_health_check_does_not_end_an_outlier_ejection() {
     let config = changed(
         &printed("envoy.md"),
         "# outlier_detection: {",
-        "outlier_detection: {consecutive_5xx: 2, max_ejection_percent: 50, ",
+        "outlier_detection: {consecutive_5xx: 2, max_ejection_percent: 50, base_ejection_time: 3600s, ",
     );
     let ground = Ground::start(|addresses| envoy_with(addresses, &config));
     // Only Envoy may eject it.
     ground.agent.ctl(&["metrics-only", &ground.instance(0)]).well();
     ground.instances[0].be(WebHealth::Failing);
     let before = ground.answered()[0];
-    wait_for("two failures", || (ground.call().status == 500 && ground.answered()[0] == before + 2).then_some(()));
-    wait_for("the ejection", || (calls_to(&ground, 0) == 0).then_some(()));
+    wait_paced("two failures", || (ground.call().status == 500 && ground.answered()[0] == before + 2).then_some(()));
+    wait_paced("the ejection", || (calls_to(&ground, 0) == 0).then_some(()));
     let began = Instant::now();
-    wait_for("three health checks", || {
+    wait_paced("three health checks", || {
         assert_eq!(calls_to(&ground, 0), 0);
         (began.elapsed() > Duration::from_millis(1_500)).then_some(())
     });
@@ -123,21 +108,21 @@ fn calls_to(ground: &Ground, instance: usize) -> u64 {
 
 #[test]
 fn envoy_lets_calls_through_without_an_agent() {
-    let mut ground = Ground::start(envoy);
+    let mut ground = Ground::start(|addresses| envoy_as_written(addresses, &printed("envoy.md")));
     for signal in [Signal::STOP, Signal::KILL] {
         ground.agent.ctl(&["force-open", &ground.instance(0)]).well();
-        wait_for("one instance to get no calls", || {
+        wait_paced("one instance to get no calls", || {
             let before = ground.answered()[0];
             (0..6).for_each(|_| assert_eq!(ground.call().status, 200));
             (ground.answered()[0] == before).then_some(())
         });
         ground.agent.ctl(&["reset", &ground.instance(0)]).well();
         let before = ground.answered()[0];
-        wait_for("the instance to be back", || {
+        wait_paced("the instance to be back", || {
             (ground.call().status == 200 && ground.answered()[0] > before).then_some(())
         });
         ground.agent.ctl(&["force-open", "payments"]).well();
-        wait_for("calls to be rejected", || (ground.call().status == REJECTED).then_some(()));
+        wait_paced("calls to be rejected", || (ground.call().status == REJECTED).then_some(()));
         ground.agent.signal(signal);
         without_an_agent_calls_go(&ground);
         if signal == Signal::KILL {
@@ -147,7 +132,7 @@ fn envoy_lets_calls_through_without_an_agent() {
         } else {
             ground.agent.signal(Signal::CONT);
         }
-        wait_for("the agent to be obeyed again", || (ground.call().status == REJECTED).then_some(()));
+        wait_paced("the agent to be obeyed again", || (ground.call().status == REJECTED).then_some(()));
         ground.agent.ctl(&["reset", "payments"]).well();
     }
 }
@@ -159,13 +144,13 @@ fn envoy_asks_only_while_a_service_is_restricted() {
     let ground = Ground::start(|addresses| {
         envoy_with(addresses, &format!("admin: {{address: {address}}}\n{}", printed("envoy.md")))
     });
-    wait_for("Envoy to forward a call without asking", || {
+    wait_paced("Envoy to forward a call without asking", || {
         assert_eq!(ground.call().status, 200);
         let skipped = exchange(admin, "GET /stats?usedonly&filter=breakerd.disabled", &[], "");
         skipped.contains("ext_authz.breakerd.disabled: ").then_some(())
     });
     ground.agent.ctl(&["force-open", "payments"]).well();
-    wait_for("calls to be rejected", || (ground.call().status == REJECTED).then_some(()));
+    wait_paced("calls to be rejected", || (ground.call().status == REJECTED).then_some(()));
 }
 
 #[test]
@@ -178,7 +163,7 @@ fn garbage_in_the_log_changes_nothing() {
     let http = http.expect("Envoy was started");
     let post = |body: &str| {
         let mut curl = Command::new("curl");
-        curl.args(["-sS", "--max-time", "10", "--data-binary", body, "--unix-socket"]).arg(&http);
+        curl.args(["-sS", "--max-time", "60", "--data-binary", body, "--unix-socket"]).arg(&http);
         Ended::of(curl.arg("http://agent/v1/proxies/envoy/log")).well().out
     };
     for garbage in ["", "\u{1}\n\u{7f}", "\n\u{8}\u{12}\u{6}\u{12}\u{4}*\u{2}\n", &"\n\u{7f}".repeat(9_000)] {

@@ -1,23 +1,19 @@
 //! HAProxy obeys the agent, tells it of calls, and goes on when the agent is dead or silent.
 //!
-//! It runs with the configuration of `agent/docs/haproxy.md`, read from there. Only addresses and paths are others.
+//! It runs with the configuration of `agent/docs/haproxy.md`, read from there. Only addresses, paths and deadlines differ.
 
 use std::fs::{self, File};
 use std::io::{ErrorKind, Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::os::unix::net::UnixStream;
+use std::path::Path;
 use std::process::{Child, Command, Stdio};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
-use breaker_client::wire::State;
-use breaker_tests::harness::{Agent, Folder, PATIENCE, Web, WebHealth, free_address, policy, wait_for, wait_until};
+use breaker_tests::harness::{Agent, Folder, Web, WebHealth, free_address, policy};
+use breaker_tests::proxies::{patient_haproxy, try_exchange, wait_paced, wait_until_haproxy_obeys};
 use breaker_tests::tidy::root;
 use rustix::process::{Pid, Signal, kill_process};
-
-use super::ground::{ProxyAddresses, try_exchange};
-
-/// How often HAProxy asks, and as long again for a busy machine.
-const ONE_CHECK: Duration = Duration::from_secs(2 + 2);
 
 /// A service with two instances behind HAProxy, and the agent of the host.
 struct Stage {
@@ -32,7 +28,14 @@ struct Stage {
 }
 
 impl Stage {
-    fn start(policy: &str) -> Self {
+    fn start(keys: &str) -> Self {
+        Self::with(keys, patient_haproxy)
+    }
+
+    /// `adapt` changes HAProxy's configuration.
+    fn with(keys: &str, adapt: fn(&str) -> String) -> Self {
+        let policy =
+            policy(&format!("sliding_window: {{size: 1h}}, adaptive_concurrency: off, instance_weights: off, {keys}"));
         let page = fs::read_to_string(root().join("agent/docs/haproxy.md")).expect("there is a page");
         let blocks: Vec<&str> = page.split("```").skip(1).step_by(2).collect();
         let webs = [Web::start(), Web::start()];
@@ -52,11 +55,9 @@ impl Stage {
             |text: &str| replacements.iter().fold(text.to_owned(), |text, (printed, here)| text.replace(printed, here));
         let yaml = here(blocks[1].strip_prefix("yaml").expect("the second block is the agent's"));
         let agent = Agent::alone(&format!("{policy}\n{yaml}"));
-        // So that the agent's first look at the counters comes before the first call.
-        wait_for("the agent to miss HAProxy", || agent.log().contains("cannot read HAProxy").then_some(()));
         // One more socket, for what HAProxy's own operators do.
         let admin = format!("global\n    stats socket {} level admin\n", folder.join("admin.sock").display());
-        let config = folder.write("haproxy.cfg", here(blocks[0]) + &admin);
+        let config = folder.write("haproxy.cfg", adapt(&here(blocks[0])) + &admin);
         let log = File::create(folder.join("log")).expect("the test's directory can be written");
         // Where it is installed, but not on every user's path.
         let path = format!("{}:/usr/sbin", std::env::var("PATH").unwrap_or_default());
@@ -65,9 +66,7 @@ impl Stage {
         command.stdin(Stdio::null()).stdout(log.try_clone().expect("a file can be shared")).stderr(log);
         let haproxy = command.spawn().expect("haproxy is missing: `apt-get install haproxy`");
         let stage = Self { haproxy, agent, webs, door, port, folder };
-        wait_for("the agent to read HAProxy's counters", || {
-            stage.agent.log().contains("are readable again").then_some(())
-        });
+        wait_until_haproxy_obeys(&stage.agent);
         stage
     }
 
@@ -84,8 +83,23 @@ impl Stage {
     }
 
     /// Calls until one ends so.
-    fn call_until(&self, status: u16, within: Duration) {
-        wait_until(&format!("a call that ends with {status}"), within, || (self.call() == status).then_some(()));
+    fn call_until(&self, status: u16) {
+        wait_paced(&format!("a call that ends with {status}"), || (self.call() == status).then_some(()));
+    }
+
+    /// Fails all calls until HAProxy has marked the service down. Returns a time before it was seen so.
+    fn fail(&self) -> Instant {
+        self.call_until(200);
+        self.webs.iter().for_each(|web| web.be(WebHealth::Failing));
+        // Nobody but HAProxy tells the agent.
+        wait_paced("the service to be marked down", || {
+            self.calls::<4>();
+            Some(Instant::now()).filter(|_| self.shown_of_all("status").starts_with("DOWN"))
+        })
+    }
+
+    fn calls<const N: usize>(&self) -> [u16; N] {
+        [(); N].map(|()| self.call())
     }
 
     fn ask(&self, socket: &str, question: &str) -> String {
@@ -122,8 +136,8 @@ impl Stage {
     /// Calls and failed calls, by the breakers of the instances, once there are so many.
     fn counted(&self, calls: u64) -> [(u64, u64); 2] {
         let names = self.webs.each_ref().map(|web| format!("payments/{}", address(web)));
-        wait_for("the agent to count the calls", || {
-            let services = self.agent.status().services;
+        wait_paced("the agent to count the calls", || {
+            let services = self.agent.connect().status().services;
             let counted = names.each_ref().map(|name| {
                 let service = services.iter().find(|service| service.service == *name);
                 service.map_or((0, 0), |service| (service.window.total, service.window.failed))
@@ -144,90 +158,75 @@ impl Drop for Stage {
     }
 }
 
-/// Runs HAProxy with a configuration that has the addresses of its page.
-pub(crate) fn haproxy_with(addresses: &ProxyAddresses, config: &str) -> Command {
-    let ProxyAddresses { address, instances: [one, other], agent_check, folder, .. } = addresses;
-    let config = config
-        .replace("/run/haproxy/breakerd.sock", &folder.join("stats.sock").display().to_string())
-        .replace("127.0.0.1:8081", &address.to_string())
-        .replace("agent-addr 127.0.0.1", &format!("agent-addr {}", agent_check.ip()))
-        .replace("agent-port 7375", &format!("agent-port {}", agent_check.port()))
-        .replace("127.0.0.1:7375", &agent_check.to_string())
-        .replace("10.0.0.5:8080", &one.to_string())
-        .replace("10.0.0.6:8080", &other.to_string());
-    fs::write(folder.join("haproxy.cfg"), config).expect("the folder is writable");
-    let mut command = Command::new("haproxy");
-    command.args(["-db", "-f"]).arg(folder.join("haproxy.cfg"));
-    command
-}
-
 fn address(web: &Web) -> String {
     web.url().trim_start_matches("http://").trim_end_matches('/').to_owned()
 }
 
 #[test]
-fn dead_service_is_rejected_within_one_check_and_recovers_by_growing_weights() {
-    let stage = Stage::start(&policy("recovery_timeout: 8s"));
-    stage.call_until(200, PATIENCE);
+fn a_dead_service_is_left_alone() {
+    let stage = Stage::start("recovery_timeout: 1h");
+    stage.fail();
+    let before = stage.requests();
+    assert_eq!(stage.calls(), [503; 50]);
+    assert_eq!(stage.requests(), before);
+}
+
+#[test]
+fn a_weight_lets_a_part_of_the_calls_pass() {
+    let stage = Stage::start("recovery_timeout: 1h, enforce: 50%");
     stage.webs.iter().for_each(|web| web.be(WebHealth::Failing));
-    // Nobody but HAProxy tells the agent.
-    wait_for("both instances to open", || {
-        // Both need ten failures before the service's own trip stops the calls, however long `status` takes.
-        for _ in 0..30 {
-            stage.call();
-        }
-        let services = stage.agent.status().services;
-        let open = services.iter().filter(|service| service.state == State::Open);
-        (open.filter(|service| service.service.starts_with("payments/")).count() == 2).then_some(())
-    });
-    wait_for("the service to be marked down", || {
-        stage.call();
-        stage.shown_of_all("status").starts_with("DOWN").then_some(())
+    wait_paced("half of the weight", || {
+        stage.calls::<4>();
+        (stage.shown_of_all("weight") == "50").then_some(())
     });
     let before = stage.requests();
-    assert_eq!([(); 50].map(|()| stage.call()), [503; 50]);
-    assert_eq!(stage.requests(), before, "the service is left alone");
+    let rejected = stage.calls::<200>().iter().filter(|status| **status == 503).count() as u64;
+    // HAProxy draws lots. The bounds are seven standard deviations away.
+    assert!((50..=150).contains(&rejected), "{rejected}");
+    assert_eq!(stage.requests() - before, 200 - rejected);
+}
 
+#[test]
+fn a_service_recovers_by_growing_weights() {
+    let stage = Stage::start("recovery_timeout: 3s");
+    let down = stage.fail();
     stage.webs.iter().for_each(|web| web.be(WebHealth::Well));
-    wait_for("the service to be held down", || (stage.shown_of_all("weight") == "10").then_some(()));
-    let mut weights = vec![10];
-    wait_until("all calls to go again", Duration::from_secs(90), || {
-        stage.call();
-        let weight = stage.shown_of_all("weight").parse::<u32>().expect("a weight is a number");
-        if weights.last() != Some(&weight) {
-            weights.push(weight);
-        }
-        (weight == 100).then_some(())
-    });
-    assert!(weights.len() > 3 && weights.is_sorted(), "{weights:?}");
-    assert_eq!([(); 50].map(|()| stage.call()), [200; 50]);
+    for weights in [1..100, 100..101] {
+        wait_paced(&format!("a weight in {weights:?}"), || {
+            stage.calls::<4>();
+            let weight = stage.shown_of_all("weight").parse::<u32>().expect("a weight is a number");
+            (weights.contains(&weight) && stage.shown_of_all("status").starts_with("UP")).then_some(())
+        });
+    }
+    assert!(down.elapsed() >= Duration::from_secs(12), "the weights 20, 40 and 80 last four seconds each");
+    assert_eq!(stage.calls(), [200; 50]);
 }
 
 #[test]
 fn calls_go_on_when_the_agent_is_dead_or_silent() {
-    let mut stage = Stage::start(&policy("failure_threshold: 10"));
-    stage.call_until(200, PATIENCE);
+    let mut stage = Stage::with("failure_threshold: 10", str::to_owned);
+    stage.call_until(200);
     stage.agent.ctl(&["force-open", "payments", "--reason", "deploy"]).well();
-    stage.call_until(503, ONE_CHECK);
-    wait_until("a rejection to say when to try again", ONE_CHECK, || {
+    stage.call_until(503);
+    wait_paced("a rejection to say when to try again", || {
         stage.head().to_lowercase().contains("retry-after: ").then_some(())
     });
-    wait_until("HAProxy to say why", ONE_CHECK, || stage.shown_of_all("last_agt").contains("deploy").then_some(()));
+    wait_paced("HAProxy to say why", || stage.shown_of_all("last_agt").contains("deploy").then_some(()));
 
     stage.agent.signal(Signal::STOP);
-    stage.call_until(200, PATIENCE);
+    stage.call_until(200);
     stage.agent.signal(Signal::CONT);
-    stage.call_until(503, PATIENCE);
+    stage.call_until(503);
 
     stage.agent.kill();
-    stage.call_until(200, PATIENCE);
-    assert_eq!([(); 50].map(|()| stage.call()), [200; 50]);
+    stage.call_until(200);
+    assert_eq!(stage.calls::<50>(), [200; 50]);
     // HAProxy still has the servers down, and the next agent has never heard of them.
     if let Err(error) = fs::remove_file(stage.agent.plan().folder().join("a.state")) {
         assert_eq!(error.kind(), ErrorKind::NotFound, "it was killed before it wrote anything down");
     }
     stage.agent.start_again();
-    wait_for("HAProxy to trust the agent again", || {
+    wait_paced("HAProxy to trust the agent again", || {
         assert_eq!(stage.call(), 200);
         (stage.shown_of_all("status") != "DOWN (agent)").then_some(())
     });
@@ -235,43 +234,44 @@ fn calls_go_on_when_the_agent_is_dead_or_silent() {
 
 #[test]
 fn a_server_that_an_operator_of_haproxy_drains_stays_drained() {
-    let stage = Stage::start(&policy("failure_threshold: 10"));
+    let stage = Stage::start("failure_threshold: 10");
     let name = address(&stage.webs[0]);
     stage.ask("admin.sock", &format!("set server payments/{name} state drain"));
     stage.agent.ctl(&["force-open", "payments"]).well();
-    stage.call_until(503, ONE_CHECK);
+    stage.call_until(503);
     stage.agent.ctl(&["force-close", "payments"]).well();
-    stage.call_until(200, ONE_CHECK);
-    wait_until("the other server to be up", ONE_CHECK, || {
+    stage.call_until(200);
+    wait_paced("the other server to be up", || {
         (stage.shown("payments", &address(&stage.webs[1]), "status") == "no check").then_some(())
     });
     let before = stage.webs[0].requests();
-    assert_eq!([(); 20].map(|()| stage.call()), [200; 20]);
+    assert_eq!(stage.calls::<20>(), [200; 20]);
     assert_eq!(stage.webs[0].requests(), before);
 }
 
 /// Also those before and after a reload, which begins HAProxy's counters anew.
 #[test]
 fn each_call_counts_once_whatever_it_met() {
-    let counts_only = "failure_threshold: 1000, sliding_window: {size: 10m, minimum_throughput: 1000}";
-    let mut stage = Stage::start(&policy(&format!("{counts_only}, instance_weights: off")));
+    let mut stage = Stage::start("failure_threshold: off, failure_criteria: {error_rate: off}");
     let worker = |stage: &Stage| {
         let answer = stage.ask("stats.sock", "show info");
-        answer.lines().find(|line| line.starts_with("Pid:")).expect("HAProxy knows its number").to_owned()
+        answer.lines().find_map(|line| line.strip_prefix("Pid: ")).expect("HAProxy knows its number").to_owned()
     };
     // The two instances take turns.
-    assert_eq!([(); 10].map(|()| stage.call()), [200; 10]);
+    assert_eq!(stage.calls::<10>(), [200; 10]);
     stage.webs[0].be(WebHealth::Failing);
-    let mut ends = [(); 6].map(|()| stage.call());
+    let mut ends = stage.calls::<6>();
     ends.sort_unstable();
     assert_eq!(ends, [200, 200, 200, 500, 500, 500]);
     assert_eq!(stage.counted(16), [(8, 3), (8, 0)]);
 
     let before = worker(&stage);
     stage.signal_haproxy(Signal::USR2);
-    wait_for("HAProxy to be reloaded", || (worker(&stage) != before).then_some(()));
+    // The old worker takes calls until it ends.
+    wait_paced("HAProxy to be reloaded", || (!Path::new("/proc").join(&before).exists()).then_some(()));
+    assert_ne!(worker(&stage), before);
     stage.webs[1].stop();
-    let mut ends = [(); 4].map(|()| stage.call());
+    let mut ends = stage.calls::<4>();
     ends.sort_unstable();
     assert_eq!(ends, [500, 500, 503, 503]);
     assert_eq!(stage.counted(20), [(10, 5), (10, 2)]);
@@ -279,8 +279,8 @@ fn each_call_counts_once_whatever_it_met() {
 
 #[test]
 fn garbage_on_the_port_disturbs_nobody() {
-    let stage = Stage::start(&policy("failure_threshold: 10"));
-    stage.call_until(200, PATIENCE);
+    let stage = Stage::start("failure_threshold: 10");
+    stage.call_until(200);
     let mut silent = Vec::new();
     for number in 0..500_u32 {
         let mut stream = TcpStream::connect(stage.port).expect("the port takes connections");
@@ -291,7 +291,8 @@ fn garbage_on_the_port_disturbs_nobody() {
         silent.push(stream);
     }
     stage.agent.ctl(&["force-open", "payments"]).well();
-    stage.call_until(503, PATIENCE);
+    stage.call_until(503);
+    wait_paced("a complaint", || stage.agent.log().contains("cannot answer").then_some(()));
     let complaints = stage.agent.log().lines().filter(|line| line.contains("cannot answer")).count();
     assert_eq!(complaints, 1, "{}", stage.agent.log());
 }

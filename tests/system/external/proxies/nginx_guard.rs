@@ -5,10 +5,10 @@ use std::fs;
 use std::path::PathBuf;
 
 use breaker_client::views::CallCounts;
-use breaker_tests::harness::{free_address, wait_for};
+use breaker_tests::harness::free_address;
+use breaker_tests::proxies::{Ground, exchange, nginx_with, status_of, wait_paced};
 
-use super::ground::{Ground, exchange, status_of};
-use super::nginx::{guarded, nginx_with};
+use super::nginx::guarded;
 
 /// The first server is the upstream, and answers with the URI that it was sent. All locations have the default cache key.
 const SITE: &str = r#"
@@ -121,21 +121,23 @@ fn a_guarded_nginx_site_matches_its_twin_and_keeps_its_cache_while_open() {
     for uri in ["/gone", "/export?from=private", "/export?from=public", "/store/public"] {
         compare(&[(uri, ""); 3]);
     }
-    // More than all the calls so far, so that they show in the count.
-    (0..50).for_each(|_| compare(&[("/quiet", ""), ("/quiet/missing", "")]));
-    wait_for("the calls without a log to count", || (totals(&site).succeeded >= 200).then_some(()));
+    // More than all the calls so far, so that they show in the count. nginx drops lines if the agent falls far behind.
+    for calls in (40..=200).step_by(40) {
+        (0..10).for_each(|_| compare(&[("/quiet", ""), ("/quiet/missing", "")]));
+        wait_paced("the calls without a log to count", || (totals(&site).succeeded >= calls).then_some(()));
+    }
     assert_eq!(totals(&site).failed, 0, "only the unguarded upstream has failed");
-    wait_for("the logs to be equal", || (site.logs() == twin.logs()).then_some(()));
+    wait_paced("the logs to be equal", || (site.logs() == twin.logs()).then_some(()));
     assert!(site.logs().iter().all(|log| !log.is_empty()));
 
     site.get(("/stale", ""));
     site.ground.agent.ctl(&["force-open", "shop"]).well();
     let is_rejected = |number| status_of(&site.get((&format!("/download/{number}"), ""))) == Some(502);
-    wait_for("rejections", || (0..20).all(is_rejected).then_some(()));
+    wait_paced("rejections", || (0..20).all(is_rejected).then_some(()));
     for request in CACHED.into_iter().chain(ESCAPED) {
         assert_eq!(site.get(request), twin.get(request), "{request:?}");
     }
-    let before = wait_for("the stale page", || site.get(("/stale", "")).contains("STALE").then(|| rejected(&site)));
+    let before = wait_paced("the stale page", || site.get(("/stale", "")).contains("STALE").then(|| rejected(&site)));
     for (uri, header) in
         [("/new", "X-Cache"), ("/api/new", "X-Cache"), ("/own/new", "X-Own"), ("/bound/new", "X-Cache")]
     {
@@ -143,7 +145,7 @@ fn a_guarded_nginx_site_matches_its_twin_and_keeps_its_cache_while_open() {
         assert!(status_of(&response) == Some(502) && response.contains(header), "{uri}: {response}");
         assert!(response.contains("Retry-After: 1"), "{uri}: {response}");
     }
-    wait_for("the rejections to count", || (rejected(&site) >= before + 4).then_some(()));
+    wait_paced("the rejections to count", || (rejected(&site) >= before + 4).then_some(()));
 }
 
 fn totals(site: &Site) -> CallCounts {

@@ -4,10 +4,10 @@ use std::io::{self, Read, Write};
 use std::net::{Shutdown, SocketAddr, TcpListener};
 use std::thread::spawn;
 
-use breaker_tests::harness::{free_address, wait_for};
+use breaker_tests::harness::free_address;
+use breaker_tests::proxies::{Ground, exchange, nginx_with, status_of, wait_paced};
 
-use super::ground::{Ground, exchange, status_of};
-use super::nginx::{guarded, nginx_with, plain_site};
+use super::nginx::{guarded, plain_site};
 
 const CACHING: [&str; 4] = ["proxy", "fastcgi", "uwsgi", "scgi"];
 
@@ -25,7 +25,7 @@ fn start(config: &str) -> Ground {
 
 fn force(ground: &Ground, verb: &str, status: u16) {
     ground.agent.ctl(&[verb, "payments"]).well();
-    wait_for(verb, || (0..20).all(|_| ground.call().status == status).then_some(()));
+    wait_paced(verb, || (0..20).all(|_| ground.call().status == status).then_some(()));
 }
 
 /// Starts an application that answers every request with 200.
@@ -81,7 +81,7 @@ fn nginx_serves_its_caches_and_stores_no_rejection() {
     assert_all("stale", 200);
     force(&ground, "force-open", 502);
     assert_all("hit", 200);
-    wait_for("stale pages", || assert_all("stale", 200).iter().all(|page| page.contains("STALE")).then_some(()));
+    wait_paced("stale pages", || assert_all("stale", 200).iter().all(|page| page.contains("STALE")).then_some(()));
     for (verb, status) in [("force-open", 502), ("force-close", 200)] {
         force(&ground, verb, status);
         for page in ["miss", "expired", "ignoring"] {
@@ -99,8 +99,8 @@ fn nginx_counts_each_refresh_in_the_background() {
             proxy_pass http://{address}; }}"
     ));
     let ground = start(&guarded(&site, &[&format!("{address}=pages")]));
-    wait_for("a refresh", || exchange(ground.address, "GET /page", &[], "").contains("STALE").then_some(()));
-    wait_for("both calls to count", || (ground.agent.service("pages").window.total == 2).then_some(()));
+    wait_paced("a refresh", || exchange(ground.address, "GET /page", &[], "").contains("STALE").then_some(()));
+    wait_paced("both calls to count", || (ground.counted("pages").0 == 2).then_some(()));
 }
 
 #[test]
@@ -120,9 +120,9 @@ fn nginx_counts_a_rejection_that_a_guarded_standby_serves() {
     let ground = start(&guarded(&site, &["payments", &format!("{address}=primary")]));
     ground.agent.ctl(&["force-open", "primary"]).well();
     for _ in 0..5 {
-        wait_for("the standby", || exchange(ground.address, "GET /pair", &[], "").ends_with("well\n").then_some(()));
+        wait_paced("the standby", || exchange(ground.address, "GET /pair", &[], "").ends_with("well\n").then_some(()));
     }
-    wait_for("each rejection to count", || (ground.agent.service("primary").rejected == 5).then_some(()));
+    wait_paced("each rejection to count", || (ground.agent.service("primary").rejected == 5).then_some(()));
     ground.wait_told();
 }
 
@@ -136,7 +136,7 @@ fn nginx_counts_a_rejected_miss_and_can_answer_503() {
     let ground = start(&guarded(&site, &[&format!("{address}=pages")]));
     ground.agent.ctl(&["force-open", "pages"]).well();
     let call = || exchange(ground.address, "GET /miss", &[], "");
-    let response = wait_for("a rejection", || Some(call()).filter(|response| response.ends_with("sorry")));
+    let response = wait_paced("a rejection", || Some(call()).filter(|response| response.ends_with("sorry")));
     assert!(status_of(&response) == Some(503) && response.contains("Retry-After: 1"), "{response}");
-    wait_for("it to count", || (ground.agent.service("pages").rejected == 1).then_some(()));
+    wait_paced("it to count", || (ground.agent.service("pages").rejected == 1).then_some(()));
 }

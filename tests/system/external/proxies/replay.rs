@@ -9,12 +9,12 @@ use std::net::SocketAddr;
 use std::process::{Child, Command, Stdio};
 
 use breaker_client::wire::State;
-use breaker_tests::harness::{Agent, Ended, Folder, Plan, Web, WebHealth, binaries, free_address, wait_for};
-use breaker_tests::tidy::root;
-use rustix::process::{Pid, Signal, getuid, kill_process};
+use breaker_tests::harness::{Agent, Ended, Folder, Plan, Web, WebHealth, binaries, free_address};
+use breaker_tests::proxies::{
+    end, patient_envoy, patient_haproxy, printed, status_of, try_exchange, wait_paced, wait_until_haproxy_obeys,
+};
+use rustix::process::getuid;
 use serde_json::Value;
-
-use super::ground::{status_of, try_exchange};
 
 #[test]
 fn nginx_traffic_trips_alike_live_and_in_replay() {
@@ -37,7 +37,7 @@ fn trips_alike(proxy: Proxy) {
         site.instances.iter().for_each(|web| web.be(if call % 5 == 0 { WebHealth::Failing } else { WebHealth::Well }));
         site.call();
     }
-    wait_for("the agent to count the failures", || (site.agent.service("payments").window.failed == 8).then_some(()));
+    wait_paced("the agent to count the failures", || (site.agent.service("payments").window.failed == 8).then_some(()));
     site.check("one call in five fails", State::Closed);
 
     let mut site = Site::start(proxy);
@@ -103,23 +103,16 @@ impl Site {
             ("address: 10.0.0.5, port_value: 8080", in_envoy(one)),
             ("address: 10.0.0.6, port_value: 8080", in_envoy(other)),
         ];
-        let config = replacements.iter().fold(proxy.printed(), |config, (printed, here)| config.replace(printed, here));
-        if proxy == Proxy::Haproxy {
-            wait_for("the agent to miss HAProxy", || agent.log().contains("cannot read HAProxy").then_some(()));
-        }
+        let config = replacements.iter().fold(proxy.config(), |config, (printed, here)| config.replace(printed, here));
         let mut command = proxy.command(&config, &folder);
         command.env("PATH", format!("{}:/usr/sbin", std::env::var("PATH").unwrap_or_default()));
         command.stdin(Stdio::null()).stderr(File::create(folder.join("errors")).expect("the folder is writable"));
-        let process =
-            command.spawn().unwrap_or_else(|error| panic!("{proxy:?}: {error}; tests/second-tier installs it"));
+        let process = command.spawn().unwrap_or_else(|error| panic!("{proxy:?}: {error}"));
         let site = Self { proxy, process, address: listener, agent, instances, failed: 0, folder };
         if proxy == Proxy::Haproxy {
-            // Calls before the first reading of the counters would not count.
-            wait_for("the agent to read the counters", || {
-                site.agent.log().contains("are readable again").then_some(())
-            });
+            wait_until_haproxy_obeys(&site.agent);
         }
-        wait_for("the proxy to serve", || site.status().filter(|status| *status == 200));
+        wait_paced("the proxy to serve", || site.status().filter(|status| *status == 200));
         site
     }
 
@@ -128,9 +121,9 @@ impl Site {
     }
 
     fn call_until_open(&mut self, service: &str) {
-        wait_for(&format!("{service} to open"), || {
+        wait_paced(&format!("{service} to open"), || {
             (0..10).for_each(|_| self.call());
-            let services = self.agent.status().services;
+            let services = self.agent.connect().status().services;
             services.iter().any(|status| status.service == service && status.state == State::Open).then_some(())
         });
     }
@@ -139,7 +132,7 @@ impl Site {
     fn check(&self, traffic: &str, expected: State) {
         assert_eq!(self.agent.service("payments").state, expected, "live: {traffic}");
         let answered: u64 = self.instances.iter().map(Web::requests).sum();
-        let replayed = wait_for("the log to have all calls", || {
+        let replayed = wait_paced("the log to have all calls", || {
             self.replay().filter(|replayed| replayed["calls"].as_u64() >= Some(answered))
         });
         // A proxy that has ejected all instances fails further calls by itself.
@@ -169,9 +162,7 @@ impl Site {
 
 impl Drop for Site {
     fn drop(&mut self) {
-        // nginx's workers end with it only on this signal.
-        let _ = kill_process(Pid::from_child(&self.process), Signal::TERM);
-        let _ = self.process.wait();
+        end(&mut self.process);
         if std::thread::panicking() {
             let [errors, log] =
                 ["errors", "access.log"].map(|name| fs::read_to_string(self.folder.join(name)).unwrap_or_default());
@@ -182,12 +173,13 @@ impl Drop for Site {
 }
 
 impl Proxy {
-    /// Returns the longest code block of its page.
-    fn printed(self) -> String {
-        let page = format!("agent/docs/{self:?}.md").to_lowercase();
-        let text = fs::read_to_string(root().join(page)).expect("the proxy has a page");
-        let block = text.split("```").skip(1).step_by(2).max_by_key(|block| block.len());
-        block.and_then(|block| block.split_once('\n')).expect("the page has a code block").1.to_owned()
+    /// The configuration on its page, with patience. nginx has no deadline that matters here.
+    fn config(self) -> String {
+        match self {
+            Self::Nginx => printed("nginx.md"),
+            Self::Haproxy => patient_haproxy(&printed("haproxy.md")),
+            Self::Envoy => patient_envoy(&printed("envoy.md")),
+        }
     }
 
     /// Adds the access log to the configuration, and returns the command that runs it.
@@ -235,8 +227,9 @@ fn address(web: &Web) -> SocketAddr {
     web.url().trim_start_matches("http://").trim_end_matches('/').parse().expect("an address")
 }
 
-/// The default conditions. A breaker that opens stays open until the test ends.
-const POLICY: &str = "circuit_breaker: {recovery_timeout: 5m}";
+/// The default conditions on failures. No call leaves the window, latency has no effect, and no breaker closes again.
+const POLICY: &str = "circuit_breaker: {recovery_timeout: 1h, sliding_window: {size: 1h}, adaptive_concurrency: off, \
+                      instance_weights: off}";
 
 /// The format that `agent/docs/replay.md` recommends.
 const NGINX_FORMAT: &str = r#"log_format timed '$remote_addr [$msec] "$request" $status $request_time $proxy_host '

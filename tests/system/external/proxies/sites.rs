@@ -7,12 +7,13 @@
 use std::net::{SocketAddr, TcpStream};
 use std::process::{Child, Command};
 
-use breaker_tests::harness::{Ended, Folder, free_address, wait_for};
+use breaker_tests::harness::{Ended, Folder, free_address};
+use breaker_tests::proxies::{
+    Ground, ProxyAddresses, between, changed, end, envoy_with, exchange, haproxy_with, nginx_with, printed, wait_paced,
+    wait_until_haproxy_obeys,
+};
 
-use super::envoy::envoy_with;
-use super::ground::{Ground, ProxyAddresses, between, changed, end, exchange, printed};
-use super::haproxy::haproxy_with;
-use super::nginx::{guarded, nginx_with, plain_site};
+use super::nginx::{guarded, plain_site};
 use super::unguarded::{unguarded_envoy, unguarded_haproxy};
 
 #[test]
@@ -107,7 +108,7 @@ fn an_envoy_site_is_unchanged() {
           - name: envoy.filters.http.ext_authz
             typed_config:
               '@type': {api}.filters.http.ext_authz.v3.ExtAuthz
-              http_service: {{server_uri: {{uri: 'http://login', cluster: login, timeout: 5s}}, path_override: /login}}
+              http_service: {{server_uri: {{uri: 'http://login', cluster: login, timeout: 60s}}, path_override: /login}}
           - name: cache
             disabled: true
             typed_config:
@@ -133,7 +134,7 @@ fn an_envoy_site_is_unchanged() {
     assert_rejected(&ground, "429", "sorry");
     ground.agent.kill();
     let began = std::time::Instant::now();
-    wait_for("several health checks to fail", || {
+    wait_paced("several health checks to fail", || {
         assert!(get(&ground, "/").contains("primary"), "the standby gets no calls without an agent");
         (began.elapsed().as_secs() >= 2).then_some(())
     });
@@ -175,7 +176,7 @@ impl Application {
         let addresses =
             ProxyAddresses { address: login, instances, http, log, agent_check: login, folder: folder.join(".") };
         let process = nginx_with(&addresses, &config).spawn().expect("nginx is installed");
-        wait_for("the application to listen", || TcpStream::connect(login).ok());
+        wait_paced("the application to listen", || TcpStream::connect(login).ok());
         Self { instances, login, process, _folder: folder }
     }
 
@@ -187,20 +188,11 @@ impl Application {
         guarded: &str,
         calls: u64,
     ) -> Ground {
-        let start = |config| {
-            Ground::start(|addresses| proxy(&ProxyAddresses { instances: self.instances, ..addresses.clone() }, config))
-        };
+        let start = |config| Ground::start(|addresses| proxy(&addresses.before(self.instances), config));
         let (without, with) = (start(plain), start(guarded));
-        let counted = || {
-            let services = with.agent.status().services;
-            let service = services.into_iter().find(|service| service.service == "payments");
-            service.map_or((0, 0), |service| (service.window.total, service.window.failed))
-        };
-        // HAProxy's calls count once it has asked for the service, and the agent has read its counters.
+        let counted = || with.counted("payments");
         if guarded.contains("agent-check") {
-            wait_for("HAProxy to obey", || {
-                with.agent.ctl(&["status"]).out.contains("HAProxy is enforcing").then_some(())
-            });
+            wait_until_haproxy_obeys(&with.agent);
         }
         let (expected, found) = (responses(without.address), responses(with.address));
         for (expected, found) in expected.iter().zip(&found) {
@@ -208,8 +200,8 @@ impl Application {
         }
         let statuses: Vec<&str> = found.iter().map(|response| &response[9..12]).collect();
         assert_eq!(statuses[..7], ["401", "200", "401", "200", "403", "200", "200"]);
-        wait_for("the failed call to be counted", || (counted().1 > 0).then_some(()));
-        wait_for(&format!("{calls} calls to be counted: {:?}", counted()), || (counted().0 >= calls).then_some(()));
+        wait_paced("the failed call to be counted", || (counted().1 > 0).then_some(()));
+        wait_paced(&format!("{calls} calls to be counted: {:?}", counted()), || (counted().0 >= calls).then_some(()));
         assert_eq!(counted(), (calls, 1));
         with
     }
@@ -252,7 +244,7 @@ fn responses(proxy: SocketAddr) -> Vec<String> {
 fn assert_rejected(ground: &Ground, status: &str, page: &str) {
     ground.agent.ctl(&["force-open", "payments"]).well();
     let rejection =
-        wait_for("a rejection", || Some(get(ground, "/")).filter(|response| response[9..].starts_with(status)));
+        wait_paced("a rejection", || Some(get(ground, "/")).filter(|response| response[9..].starts_with(status)));
     assert!(rejection.contains(page), "{rejection}");
     (0..10).for_each(|_| assert!(get(ground, "/healthz").starts_with("HTTP/1.1 200")));
     assert!(exchange(ground.address, "GET /cached", &[], "").starts_with("HTTP/1.1 200"), "the cache still serves");

@@ -1,6 +1,6 @@
 //! Removes from a proxy's configuration what its page adds.
 
-use super::ground::{between, changed};
+use breaker_tests::proxies::{between, changed};
 
 pub(crate) fn unguarded_nginx(config: &str) -> String {
     config.lines().filter(|line| !line.ends_with("#b")).flat_map(|line| [line, "\n"]).collect()
