@@ -154,8 +154,7 @@ fn answer(mut stream: TcpStream) -> bool {
 }
 
 #[tokio::test]
-#[ignore = "needs an idle machine"]
-async fn benchmark_cold_service_recovers_with_agents() {
+async fn cold_service_recovers_with_agents() {
     let config = format!("cluster: {{recovery_timeout: 1s}}\n{}", policy("recovery_timeout: 5s"));
     let cluster = Cluster::start(HOSTS, &config);
     let shop = Arc::new(Shop { served: AtomicU64::new(WORK as u64), ..Shop::default() });
@@ -176,8 +175,7 @@ async fn benchmark_cold_service_recovers_with_agents() {
 }
 
 #[tokio::test]
-#[ignore = "needs an idle machine"]
-async fn benchmark_cold_service_stays_down_in_shadow_mode() {
+async fn cold_service_stays_down_in_shadow_mode() {
     let config = format!("cluster: {{authority: advisory}}\n{}", policy("enforce: 0%"));
     let cluster = Cluster::start(HOSTS, &config);
     let shop = Arc::new(Shop { served: AtomicU64::new(WORK as u64), is_pressed: true, ..Shop::default() });

@@ -5,8 +5,7 @@ use std::process::Command;
 use breaker_tests::harness::{Ended, binaries};
 
 #[test]
-#[ignore = "needs an idle machine"]
-fn benchmark_demo_shows_the_result_of_each_scene() {
+fn demo_shows_the_result_of_each_scene() {
     let mut demo = Command::new(&binaries().breakerd);
     let ended = Ended::of(demo.args(["--http-listen", "127.0.0.1:0", "demo"])).well();
     assert!(ended.out.starts_with("Dashboard: http://127.0.0.1:"), "{}", ended.out);

@@ -27,7 +27,7 @@ mod web;
 pub use agent::{Agent, Plan};
 pub use binaries::{Binaries, binaries, example, library_program};
 pub use browser::Browser;
-pub use cluster::{Cluster, INTERVAL, free_address, keyring, member, policy};
+pub use cluster::{Cluster, INTERVAL, LONG_WINDOW, counting_policy, free_address, keyring, member, policy};
 pub use ctl::Ended;
 pub use folder::Folder;
 pub use frames::Frames;

@@ -7,7 +7,7 @@ use std::cell::Cell;
 use std::time::Duration;
 
 use breaker_client::{Client, Connector, Options};
-use breaker_tests::harness::{Agent, eventually, policy};
+use breaker_tests::harness::{Agent, PATIENCE, eventually, policy};
 
 struct Counting;
 
@@ -35,8 +35,7 @@ static COUNTING: Counting = Counting;
 #[tokio::test]
 async fn a_call_by_the_page_allocates_nothing_whether_it_goes_or_not() {
     let agent = Agent::alone(&policy("failure_threshold: 1, recovery_timeout: 1h"));
-    let client =
-        Client::connect_with(Connector::path(&agent.socket()), &Options::with_deadline(Duration::from_secs(5)));
+    let client = Client::connect_with(Connector::path(&agent.socket()), &Options::with_deadline(PATIENCE));
     let service = client.service("payments");
     eventually("calls to go by the page", || async {
         service.acquire().await.expect("allowed").success();
@@ -51,7 +50,11 @@ async fn a_call_by_the_page_allocates_nothing_whether_it_goes_or_not() {
     assert_eq!(ALLOCATIONS.get() - before, 0, "calls that go");
 
     service.acquire().await.expect("allowed").failure("connect");
-    eventually("it to open", || async { service.acquire().await.err() }).await;
+    eventually("a rejection by the page", || async {
+        let before = client.counters().by_page;
+        (service.acquire().await.is_err() && client.counters().by_page > before).then_some(())
+    })
+    .await;
     let before = ALLOCATIONS.get();
     for _ in 0..10_000 {
         assert!(service.acquire().await.is_err_and(|rejected| rejected.retry_after().is_some()));

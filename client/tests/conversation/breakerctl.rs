@@ -26,7 +26,7 @@ pub(crate) async fn breakerctl(socket: &Path, words: &[&str]) -> Output {
 
 pub(crate) fn command(socket: &Path) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_breakerctl"));
-    command.arg("--socket").arg(socket).args(["--deadline", "5s"]).stdin(Stdio::null()).kill_on_drop(true);
+    command.arg("--socket").arg(socket).args(["--deadline", "60s"]).stdin(Stdio::null()).kill_on_drop(true);
     command
 }
 
@@ -159,7 +159,7 @@ async fn control_characters_in_arguments_and_responses_are_not_printed() {
 async fn the_environment_can_name_the_socket() {
     let mut agent = OnSocket::start(friendly);
     let mut named = Command::new(env!("CARGO_BIN_EXE_breakerctl"));
-    named.env("BREAKERD_SOCKET", &agent.path).args(["report", "a", "success"]);
+    named.env("BREAKERD_SOCKET", &agent.path).args(["--deadline", "60s", "report", "a", "success"]);
     let ended = timeout(PATIENCE, named.output()).await.unwrap().unwrap();
     assert_eq!(code(&ended), 0, "{}", err(&ended));
     agent.ear.next().await;

@@ -55,7 +55,7 @@ impl RequestLog {
         std::iter::from_fn(|| self.0.try_recv().ok()).filter_map(report).collect()
     }
 
-    /// The next request, within ten seconds; but for questions about names, which come beside others.
+    /// The next request, within [`PATIENCE`]; but for questions about names, which come beside others.
     pub(crate) async fn next(&mut self) -> Request {
         loop {
             let heard = timeout(PATIENCE, self.0.recv()).await;
@@ -245,4 +245,4 @@ pub(crate) fn friendly(request: &Request) -> Reaction {
 }
 
 /// Enough for the slowest machine; only a broken test waits so long.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(10);
+pub(crate) const PATIENCE: Duration = Duration::from_secs(60);

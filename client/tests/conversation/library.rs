@@ -10,7 +10,7 @@ use breaker_client::wire::{
 use breaker_client::{AcquireOptions, CallError, Client, Options, Standing};
 use futures_util::future::join_all;
 
-use crate::fake::{OnSocket, Reaction, WELCOME, friendly, granted, in_memory, rejected};
+use crate::fake::{OnSocket, PATIENCE, Reaction, WELCOME, friendly, granted, in_memory, rejected};
 
 fn patient() -> Options {
     Options { deadline: Duration::from_secs(5), ..Options::default() }
@@ -21,7 +21,7 @@ fn reported(request: Request) -> (u64, CallReport) {
     (permit, call)
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_permit_says_how_the_call_went() {
     let (client, mut ear) = in_memory(&patient(), WELCOME, friendly);
     let payments = client.service("payments");
@@ -51,7 +51,7 @@ async fn a_permit_says_how_the_call_went() {
     assert_eq!(client.counters().unguarded, 0);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_permit_dropped_without_a_word_is_given_back() {
     let (client, mut ear) = in_memory(&patient(), WELCOME, friendly);
     drop(client.acquire("payments").await.unwrap());
@@ -120,7 +120,7 @@ async fn a_hedged_call_says_nothing_of_the_one_that_lost() {
     assert_eq!(ends[1], Request::Cancel { permit: 7 });
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_rejection_reaches_the_caller_with_its_reason() {
     let (client, _ear) = in_memory(&patient(), WELCOME, |_| Reaction::Answer(rejected("payments")));
     let rejection = client.acquire("payments").await.unwrap_err();
@@ -145,7 +145,7 @@ async fn the_duration_is_measured_unless_it_is_given() {
 }
 
 /// 500 questions at once over one connection, answered by permits that say for which service they are.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn many_questions_at_once_each_get_their_own_answer() {
     let (client, _ear) = in_memory(&patient(), WELCOME, |request: &Request| match request {
         Request::Acquire { service, .. } => Reaction::Answer(Response::Granted(Permit {
@@ -169,7 +169,7 @@ async fn many_questions_at_once_each_get_their_own_answer() {
     assert_eq!(client.counters().connections, 1);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_guarded_call_reports_what_classify_makes_of_it() {
     let (client, mut ear) = in_memory(&patient(), WELCOME, friendly);
     let classify = |ended: &Result<u8, &'static str>| match ended {
@@ -188,7 +188,7 @@ async fn a_guarded_call_reports_what_classify_makes_of_it() {
     assert_eq!(ear.next().await, Request::Cancel { permit: 7 });
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_rejected_call_does_not_run() {
     let (client, _ear) = in_memory(&patient(), WELCOME, |_| Reaction::Answer(rejected("a")));
     let never = async { panic!("it ran") };
@@ -225,7 +225,7 @@ async fn a_call_ends_after_the_time_it_is_given_and_counts_as_a_timeout() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn calls_made_without_asking_can_be_reported() {
     let (client, mut ear) = in_memory(&patient(), WELCOME, friendly);
     client.report_unasked("a", CallReport::success());
@@ -240,19 +240,19 @@ async fn a_client_over_one_stream_works_as_long_as_the_stream() {
     let mut agent = OnSocket::start(friendly);
     let stream = tokio::net::UnixStream::connect(&agent.path).await.unwrap();
     let client = Client::over(stream);
-    let long = AcquireOptions { deadline: Some(Duration::from_secs(5)), ..AcquireOptions::default() };
+    let long = AcquireOptions { deadline: Some(PATIENCE), ..AcquireOptions::default() };
     client.acquire_with("a", long).await.unwrap().success();
     agent.ear.next().await;
     agent.ear.next().await;
     agent.die().await;
     let died = std::time::Instant::now();
     while !matches!(client.acquire_with("a", long).await.unwrap().standing(), Standing::Unguarded(_)) {
-        assert!(died.elapsed() < crate::fake::PATIENCE, "calls are still guarded");
+        assert!(died.elapsed() < PATIENCE, "calls are still guarded");
     }
 }
 
 /// The last client is dropped with a report still in the queue.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn report_reaches_the_agent_after_the_client_is_dropped() {
     let (client, mut ear) = in_memory(&patient(), WELCOME, friendly);
     let permit = client.acquire("a").await.unwrap().into_owned();
@@ -262,7 +262,7 @@ async fn report_reaches_the_agent_after_the_client_is_dropped() {
     assert_eq!(reported(ear.next().await).1.outcome, Outcome::Success);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_report_can_wait_for_its_receipt() {
     let (client, _ear) = in_memory(&patient(), WELCOME, friendly);
     let permit = client.acquire("a").await.unwrap();

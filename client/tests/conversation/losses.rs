@@ -26,7 +26,7 @@ fn deadline(ms: u64) -> Options {
     Options { seed: 7, ..Options::with_deadline(Duration::from_millis(ms)) }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn without_an_agent_calls_go_ahead_and_are_counted() {
     let client = Client::connect_with(Connector::path(&unused_path()), &deadline(5_000));
     for _ in 0..3 {
@@ -40,7 +40,7 @@ async fn without_an_agent_calls_go_ahead_and_are_counted() {
 }
 
 /// A denied socket and a missing agent need different remedies.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_socket_that_may_not_be_opened_is_told_from_none() {
     let connecting = |kind: std::io::ErrorKind| {
         let connector = Connector::new(move || async move { Err::<tokio::io::DuplexStream, _>(kind.into()) });
@@ -97,7 +97,7 @@ async fn a_grant_that_comes_too_late_is_given_back() {
 }
 
 /// The grant is already in the asker's hands, not yet looked at, when the asker is dropped.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_grant_handed_to_an_asker_who_has_just_gone_is_given_back() {
     let (client, mut ear) = in_memory(&deadline(5_000), WELCOME, friendly);
     let mut asking = Box::pin(client.acquire("a"));
@@ -112,7 +112,7 @@ async fn a_grant_handed_to_an_asker_who_has_just_gone_is_given_back() {
     assert_eq!(client.counters().given_back, 1);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn an_agent_that_vanishes_in_mid_call_fails_open_and_loses_the_report() {
     let (client, mut ear) = in_memory(&deadline(5_000), WELCOME, |request: &Request| match request {
         Request::Acquire { service, .. } if service == "deadly" => Reaction::HangUp,
@@ -129,7 +129,7 @@ async fn an_agent_that_vanishes_in_mid_call_fails_open_and_loses_the_report() {
     assert_eq!((counters.connections, counters.reports_lost, counters.unguarded), (2, 1, 1));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_full_agent_is_told_apart_from_none() {
     let (client, _ear) = in_memory(&deadline(5_000), Hello::Greeting(Greeting::Full), friendly);
     assert_eq!(why(&client.acquire("a").await.unwrap()), AskError::AgentFull);
@@ -146,14 +146,14 @@ async fn an_agent_that_is_full_may_close_without_listening() {
         }
     });
     for _ in 0..50 {
-        let client = Client::connect_with(Connector::path(&path), &deadline(5_000));
+        let client = Client::connect_with(Connector::path(&path), &deadline(60_000));
         assert_eq!(why(&client.acquire("a").await.unwrap()), AskError::AgentFull);
     }
     agent.abort();
     std::fs::remove_file(&path).unwrap();
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn an_agent_of_another_version_or_none_at_all_fails_open() {
     let strange = [
         Hello::Greeting(Greeting::NoCommonVersion { agent_max: 9 }),
@@ -169,7 +169,7 @@ async fn an_agent_of_another_version_or_none_at_all_fails_open() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn an_old_agent_is_named_as_the_reason_for_unguarded_calls() {
     for (agent_max, is_too_old, advice) in [
         (VERSIONS.min - 1, true, "upgrade breakerd to 0.2.5 or later"),
@@ -184,7 +184,7 @@ async fn an_old_agent_is_named_as_the_reason_for_unguarded_calls() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn garbage_for_an_answer_fails_open_and_ends_the_connection() {
     let garbage: [&'static [u8]; 4] = [
         b"\xff\xff\xff\xff",
@@ -200,7 +200,7 @@ async fn garbage_for_an_answer_fails_open_and_ends_the_connection() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn an_answer_of_the_wrong_kind_or_a_failure_fails_open() {
     let failure = Failure { code: FailureCode::Busy, text: "busy".into() };
     for response in [Response::Done, Response::Failed(failure.clone())] {
@@ -215,7 +215,7 @@ async fn an_answer_of_the_wrong_kind_or_a_failure_fails_open() {
 #[tokio::test]
 async fn a_client_finds_its_agent_again() {
     let path = unused_path();
-    let client = Client::connect_with(Connector::path(&path), &deadline(5_000));
+    let client = Client::connect_with(Connector::path(&path), &deadline(60_000));
     for life in 1..=3 {
         let agent = OnSocket::start_at(path.clone(), WELCOME, friendly);
         let found = async {
@@ -267,7 +267,7 @@ async fn a_pause_of_the_process_leaves_time_to_read_the_answer() {
     assert!(matches!(client.flush().await, Err(AskError::NoAgent(_))), "a silent agent is still given up");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_question_too_large_for_a_frame_harms_nobody_else() {
     let (client, _ear) = in_memory(&deadline(5_000), WELCOME, friendly);
     let huge = "x".repeat(breaker_client::wire::FRAME_MAX);
@@ -276,7 +276,7 @@ async fn a_question_too_large_for_a_frame_harms_nobody_else() {
     assert_eq!(client.counters().connections, 1);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn reports_the_agent_does_not_take_are_counted() {
     let (client, mut ear) = in_memory(&deadline(5_000), WELCOME, |request: &Request| match request {
         Request::Acquire { .. } => Reaction::Answer(granted(1)),
@@ -289,7 +289,7 @@ async fn reports_the_agent_does_not_take_are_counted() {
     assert!(client.counters().reports_failed >= 1);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn connecting_is_tried_once_for_all_who_wait() {
     let attempts = Arc::new(AtomicU32::new(0));
     let seen = Arc::clone(&attempts);

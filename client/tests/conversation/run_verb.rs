@@ -113,7 +113,7 @@ fn pid(child: &Child) -> Pid {
 #[tokio::test]
 async fn a_signal_reaches_the_command_and_the_call_was_given_up() {
     // The shell waits in a way that a signal ends at once.
-    let sleeping = ["run", "a", "--", "sh", "-c", "echo ready; exec sleep 60"];
+    let sleeping = ["run", "a", "--", "sh", "-c", "echo ready; exec sleep 600"];
     let ignored = ignored(&std::fs::read_to_string("/proc/self/status").unwrap());
     for (signal, status) in [(Signal::TERM, 143), (Signal::INT, 130), (Signal::HUP, 129), (Signal::QUIT, 131)] {
         // Tests in the background ignore some, and so does what they start.
@@ -144,7 +144,7 @@ async fn a_signal_that_was_ignored_stays_ignored() {
     let script = "trap '' HUP INT; exec \"$0\" \"$@\"";
     let mut shell = Command::new("sh");
     shell.args(["-c", script, env!("CARGO_BIN_EXE_breakerctl"), "--socket"]).arg(&agent.path);
-    shell.args(["--deadline", "5s", "run", "a", "--", "sh", "-c", "grep SigIgn /proc/self/status; exec cat"]);
+    shell.args(["--deadline", "60s", "run", "a", "--", "sh", "-c", "grep SigIgn /proc/self/status; exec cat"]);
     let mut child = shell.stdin(Stdio::piped()).stdout(Stdio::piped()).kill_on_drop(true).spawn().unwrap();
     let line = said(&mut child).await;
     assert_eq!(ignored(&line) & 0b11, 0b11, "{line}");

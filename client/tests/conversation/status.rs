@@ -78,7 +78,7 @@ async fn every_verb_says_that_an_old_agent_must_be_upgraded() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn an_explanation_has_the_fields_that_0_2_5_requires() {
     let (client, _requests) = in_memory(&Options::with_deadline(PATIENCE), WELCOME, healthy);
     let explanation = serde_json::to_value(client.queries().explanation("a").await.unwrap()).unwrap();

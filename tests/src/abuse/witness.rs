@@ -28,7 +28,7 @@ impl Witness {
         let thread = std::thread::spawn(move || {
             let mut seen = WitnessReport::default();
             let mut client = Frames::connect(&socket);
-            while !is_over.load(Ordering::SeqCst) {
+            while seen.calls == 0 || !is_over.load(Ordering::SeqCst) {
                 seen.slowest = seen.slowest.max(client.call("witness"));
                 seen.calls += 1;
                 if seen.calls.is_multiple_of(RECONNECT_EVERY) {
@@ -47,9 +47,7 @@ impl Witness {
     /// What it saw, if it was answered throughout.
     pub(super) fn end(self) -> WitnessReport {
         self.stops.store(true, Ordering::SeqCst);
-        let seen = self.thread.join().expect("the witness was answered throughout");
-        assert!(seen.calls > 0, "the witness saw nothing");
-        seen
+        self.thread.join().expect("the witness was answered throughout")
     }
 }
 

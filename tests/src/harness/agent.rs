@@ -12,7 +12,9 @@ use std::process::{Child, Command, ExitStatus, Stdio};
 use std::sync::Arc;
 
 use breaker_client::views::{ServiceView, ServicesView};
-use breaker_client::wire::{BatchEntry, CallReport, Member, Reason, Request, Response, ServiceStatus, StatusPage};
+use breaker_client::wire::{
+    BatchEntry, CallReport, Member, Reason, Request, Response, ServiceStatus, State, StatusPage,
+};
 use rustix::process::{Pid, Signal, kill_process};
 
 use super::binaries;
@@ -21,7 +23,7 @@ use super::folder::Folder;
 use super::frames::Frames;
 use super::http::HttpClient;
 use super::namespaces::Space;
-use super::wait::wait_for;
+use super::wait::{PATIENCE, wait_for};
 use super::web::Web;
 
 /// How an agent is started.
@@ -192,7 +194,7 @@ impl Agent {
         let mut command = self.plan.program(&binaries().breakerctl);
         command.arg("--socket").arg(self.socket());
         if !words.contains(&"--deadline") {
-            command.args(["--deadline", "10s"]);
+            command.args(["--deadline", &format!("{}s", PATIENCE.as_secs())]);
         }
         command.args(words);
         command
@@ -251,6 +253,15 @@ impl Agent {
             let answer = connection.ask(Request::ReportBatch { entries: services.iter().map(entry).collect() });
             assert!(matches!(answer, Response::Reported(_)), "{answer:?}");
         }
+    }
+
+    /// Makes a breaker half-open now, by an override that expires. A test can thus keep it open for as long as it needs.
+    ///
+    /// # Panics
+    /// If the agent does not obey.
+    pub fn end_open(&self, service: &str) {
+        self.ctl(&["force-open", service, "--for", "1ms"]).well();
+        wait_for("the probes", || (self.service(service).state == State::HalfOpen).then_some(()));
     }
 
     /// Its status with what peers say, also of services only they know.

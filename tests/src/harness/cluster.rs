@@ -91,6 +91,14 @@ pub fn policy(keys: &str) -> String {
     format!("circuit_breaker: {{backoff: {{jitter: none}}, {keys}}}")
 }
 
+/// The same with the [`LONG_WINDOW`].
+pub fn counting_policy(keys: &str) -> String {
+    policy(&format!("{LONG_WINDOW}, {keys}"))
+}
+
+/// For tests that count their calls. On a busy machine, the first ones would leave the default window of 10 s.
+pub const LONG_WINDOW: &str = "sliding_window: {size: 10m}";
+
 /// An address on loopback where nothing listens, for something that must be told its address before it starts. On
 /// 127.0.0.3, where the system gives no ports to others.
 ///

@@ -111,9 +111,11 @@ impl Shared {
             // Nothing came yet, or the other end is gone for now.
             let Ok((length, source)) = self.ports[to].socket.recv_from(&mut buffer) else { continue };
             let from = self.ports.iter().position(|port| *locked(&port.agent) == Some(source));
+            // Locked before the check, so that the recording is complete as soon as an agent is isolated.
+            let mut recorded = locked(&self.ports[to].recorded);
             let Some(from) = from.filter(|from| !self.is_cut(*from) && !self.is_cut(to)) else { continue };
             let spoken = RelayedDatagram { from, to, datagram: buffer[..length].to_vec() };
-            locked(&self.ports[to].recorded).push(spoken.clone());
+            recorded.push(spoken.clone());
             self.send(&spoken);
         }
     }

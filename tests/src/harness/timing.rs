@@ -1,4 +1,4 @@
-//! Upper bounds on real time. They hold only on an idle machine, so only benchmarks assert them.
+//! Upper bounds on real time. They hold only on an idle machine, so only measurements assert them.
 
 use std::time::Duration;
 
@@ -18,39 +18,18 @@ impl Timing {
     ///
     /// # Panics
     /// If the step took too long.
-    #[allow(clippy::print_stdout, reason = "a benchmark prints its result")]
+    #[allow(clippy::print_stdout, reason = "a measurement prints its result")]
     pub fn assert_within_limit(self) {
         let Self { step, took, limit } = self;
         println!("{step}: {took:.1?}, limit {limit:.1?}");
         assert!(took < limit, "{step} took too long");
     }
-}
 
-/// Runs each scenario, a function that returns its [`Timing`]s, as two tests. `behaviour` has only the scenario's own
-/// assertions. `benchmark` also asserts the timings, and `tests/real-time` runs it alone.
-///
-/// After `lengthy:`, the first test is `lengthy_behaviour`, which the gate runs outside the first tier.
-#[macro_export]
-macro_rules! timed {
-    ($($scenario:ident),+ $(,)?) => {
-        $($crate::timed!(@tests $scenario, behaviour);)+
-    };
-    (lengthy: $($scenario:ident),+ $(,)?) => {
-        $($crate::timed!(@tests $scenario, #[ignore = "needs many seconds"] lengthy_behaviour);)+
-    };
-    (@tests $scenario:ident, $(#[$attribute:meta])? $behaviour:ident) => {
-        mod $scenario {
-            #[test]
-            $(#[$attribute])?
-            fn $behaviour() {
-                super::$scenario();
-            }
-
-            #[test]
-            #[ignore = "needs an idle machine"]
-            fn benchmark() {
-                super::$scenario().into_iter().for_each($crate::harness::Timing::assert_within_limit);
-            }
-        }
-    };
+    /// Asserts the bounds of all steps of a scenario.
+    ///
+    /// # Panics
+    /// If one took too long.
+    pub fn assert_all(timings: impl IntoIterator<Item = Self>) {
+        timings.into_iter().for_each(Self::assert_within_limit);
+    }
 }

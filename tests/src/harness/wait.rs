@@ -17,7 +17,7 @@ pub fn wait_for<T>(what: &str, look: impl FnMut() -> Option<T>) -> T {
     wait_until(what, PATIENCE, look)
 }
 
-/// The same with another deadline. The first tier measures a [`Timing`](super::Timing) instead.
+/// The same with another deadline. A bound on time belongs in a [`Timing`](super::Timing) instead.
 ///
 /// # Panics
 /// If the deadline passes.

@@ -1,12 +1,11 @@
-//! The agent under abuse, in a size for every change; the full size is run by the example `abuse`.
+//! Each kind of abuse, with its exact counts. The measurements share them, and also assert their bounds on time.
 
 use std::time::Duration;
 
 use breaker_agent::seal::keyring::Keyring;
 use breaker_client::wire::State;
 use breaker_tests::abuse::{Figures, Size, malformed_datagrams, malformed_frames, random_bytes};
-use breaker_tests::harness::{Agent, Cluster, Folder, PATIENCE, Timing, keyring, member, policy, wait_for};
-use breaker_tests::timed;
+use breaker_tests::harness::{Agent, Cluster, Folder, Timing, keyring, member, policy, wait_for};
 
 const BYTES: u64 = 16 * 1024 * 1024;
 const FRAMES: u64 = 10_000;
@@ -30,23 +29,23 @@ fn judge(figures: &Figures) -> [Timing; 2] {
     assert_eq!(figures.grown("server_sessions_panicked") + figures.grown("gossip_deaths"), 0, "{figures}");
     [
         Timing { step: "the slowest call", took: figures.slowest, limit: ANSWER_MAX },
-        Timing { step: "the abuse", took: figures.took, limit: PATIENCE * 2 },
+        Timing { step: "the abuse", took: figures.took, limit: Duration::from_secs(40) },
     ]
 }
 
-fn random_bytes_at_the_socket_harm_nobody() -> [Timing; 2] {
+pub(crate) fn random_bytes_at_the_socket_harm_nobody() -> [Timing; 2] {
     let agent = Agent::alone("");
     let figures = random_bytes(&agent, size(BYTES));
     assert!(figures.grown("connections_bad_hello") > 0 && figures.grown("connections_malformed") > 0, "{figures}");
     judge(&figures)
 }
 
-fn malformed_frames_end_their_connection_and_nothing_else() -> [Timing; 2] {
+pub(crate) fn malformed_frames_end_their_connection_and_nothing_else() -> [Timing; 2] {
     let agent = Agent::alone("");
     judge(&malformed_frames(&agent, size(FRAMES)))
 }
 
-fn malformed_datagrams_are_counted_and_nothing_else() -> Vec<Timing> {
+pub(crate) fn malformed_datagrams_are_counted_and_nothing_else() -> Vec<Timing> {
     let folder = Folder::new();
     let path = keyring(&folder, "ring");
     let ring = Keyring::read(&path).expect("a keyring").keyring;
@@ -66,7 +65,7 @@ fn malformed_datagrams_are_counted_and_nothing_else() -> Vec<Timing> {
 }
 
 /// The same among peers, one of which has news of an outage: it is heard, and nobody else is.
-fn malformed_datagrams_change_nothing_of_what_peers_have_said() -> [Timing; 2] {
+pub(crate) fn malformed_datagrams_change_nothing_of_what_peers_have_said() -> [Timing; 2] {
     // Nothing changes by time alone meanwhile.
     let policy = policy("failure_threshold: 1, recovery_timeout: 10m") + "\ncluster: {recovery_timeout: 1h}";
     let cluster = Cluster::start(2, &policy);
@@ -79,9 +78,3 @@ fn malformed_datagrams_change_nothing_of_what_peers_have_said() -> [Timing; 2] {
     assert!(told.iter().any(|digest| digest.node == "b" && digest.state == State::Open), "{told:?}");
     timing
 }
-
-timed!(random_bytes_at_the_socket_harm_nobody, malformed_frames_end_their_connection_and_nothing_else);
-timed!(
-    lengthy: malformed_datagrams_are_counted_and_nothing_else,
-    malformed_datagrams_change_nothing_of_what_peers_have_said
-);

@@ -6,16 +6,18 @@ use std::time::{Duration, Instant};
 
 use breaker_client::wire::{CallReport, DrillReport, DrillState, Faults, State};
 use breaker_client::{CallError, Client, Connector, Options};
-use breaker_tests::harness::{Agent, Cluster, Web, WebHealth, eventually};
+use breaker_tests::harness::{Agent, Cluster, PATIENCE, Web, WebHealth, eventually};
 
 /// Calls the service for as long as the test lasts, and counts the rejections that no drill has caused.
 async fn app(client: Client, url: String, real_rejections: Arc<std::sync::atomic::AtomicU64>) {
     let service = client.service("pay");
-    let mut turns = tokio::time::interval(Duration::from_millis(10));
+    let http = reqwest::Client::builder().no_proxy().build().expect("a client");
+    let mut turns = tokio::time::interval(Duration::from_millis(20));
+    turns.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     loop {
         turns.tick().await;
         let call = service
-            .call(async { reqwest::get(&url).await?.error_for_status() }, |ended| match ended {
+            .call(async { http.get(&url).send().await?.error_for_status() }, |ended| match ended {
                 Ok(_) => CallReport::success(),
                 Err(_) => CallReport::failure("http"),
             })
@@ -36,9 +38,12 @@ async fn newest(client: &Client) -> Option<DrillReport> {
 #[tokio::test]
 async fn drill_trips_one_host_of_four_and_real_failures_end_a_drill() {
     let web = Web::start();
-    let cluster = Cluster::start(4, "drills: on\ncircuit_breaker: {recovery_timeout: 1s, ramp: off}");
+    let cluster = Cluster::start(
+        4,
+        "drills: on\ncircuit_breaker: {recovery_timeout: 1s, ramp: off, adaptive_concurrency: false}",
+    );
     // A busy machine is no part of this.
-    let options = Options::with_deadline(Duration::from_secs(5));
+    let options = Options::with_deadline(PATIENCE);
     let connect = |agent: &Agent| Client::connect_with(Connector::path(&agent.socket()), &options);
     let clients: Vec<Client> = cluster.agents.iter().map(connect).collect();
     let real_rejections = Arc::default();
@@ -46,7 +51,7 @@ async fn drill_trips_one_host_of_four_and_real_failures_end_a_drill() {
         .iter()
         .map(|client| tokio::spawn(app(client.clone(), web.url(), Arc::clone(&real_rejections))))
         .collect();
-    let faults = Faults { fail_ppm: 1_000_000, delay_ms: 0, hosts_ppm: 250_000, for_ms: 3_000 };
+    let faults = Faults { fail_ppm: 1_000_000, delay_ms: 0, hosts_ppm: 250_000, for_ms: 8_000 };
     eventually("the drill to begin", || async { clients[0].drill("pay", faults).await.ok() }).await;
     let report = eventually("the drill to end", || async {
         let report = newest(&clients[3]).await?;
@@ -79,7 +84,7 @@ async fn drill_trips_one_host_of_four_and_real_failures_end_a_drill() {
 #[tokio::test]
 async fn a_detached_permit_waits_for_the_delay_of_a_drill() {
     let cluster = Cluster::start(1, "drills: on");
-    let options = Options::with_deadline(Duration::from_secs(5));
+    let options = Options::with_deadline(PATIENCE);
     let client = Client::connect_with(Connector::path(&cluster.agents[0].socket()), &options);
     client.report_unasked_and_wait("pay", CallReport::success()).await.expect("an answer");
     let faults = Faults { fail_ppm: 0, delay_ms: 100, hosts_ppm: 1_000_000, for_ms: 600_000 };

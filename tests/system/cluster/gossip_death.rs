@@ -3,23 +3,15 @@
 
 use std::io::ErrorKind;
 use std::net::UdpSocket;
-use std::time::{Duration, Instant};
 
 use breaker_agent::seal::keyring::Keyring;
-use breaker_client::wire::{GossipHealth, Member, Presence, State};
-use breaker_tests::abuse::{Insider, deadly_acknowledgement, forgeries, refused};
-use breaker_tests::harness::{Agent, Cluster, Timing, policy, wait_for};
-use breaker_tests::timed;
+use breaker_client::wire::GossipHealth;
+use breaker_tests::abuse::{deadly_acknowledgement, forgeries, refused};
+use breaker_tests::harness::{Cluster, policy, wait_for};
+
+use crate::scenarios::gossip_death::{self, own};
 
 const SEED: u64 = 7;
-
-/// From sending the bytes to seeing the notice, including polling.
-const A_SECOND: Duration = Duration::from_secs(1);
-
-fn own(agent: &Agent) -> Member {
-    let members = agent.members();
-    members.into_iter().find(|member| member.presence == Presence::Myself).expect("an agent is its own member")
-}
 
 #[test]
 fn an_acknowledgement_that_kills_gossip_does_nothing_without_the_key() {
@@ -43,40 +35,10 @@ fn an_acknowledgement_that_kills_gossip_does_nothing_without_the_key() {
     assert_eq!(victim.counter("gossip_deaths"), 0);
     assert_eq!(victim.status().agent.gossip, GossipHealth::Running);
     assert_eq!(victim.service("cart").peers.len(), 1);
-    assert!(cluster.is_whole());
+    wait_for("both to hear each other", || cluster.is_whole().then_some(()));
 }
 
-fn failed_gossip_is_reported_and_restarts_while_breakers_work() -> [Timing; 1] {
-    let cluster = Cluster::start(2, &policy("failure_threshold: 1, recovery_timeout: 10m"));
-    let victim = &cluster.agents[0];
-    assert_eq!(victim.ctl(&["run", "shop", "--", "false"]).code, 1);
-    let former = own(victim);
-    let ring = Keyring::read(&cluster.ring).expect("a keyring").keyring;
-    let insider = Insider::new(ring, [66; 32]);
-    let address = victim.gossip_address();
-    let deadly = deadly_acknowledgement(&former);
-    let mut client = victim.connect();
-    let sent = Instant::now();
-    let took = std::thread::scope(|scope| {
-        scope.spawn(|| insider.send(address, &deadly));
-        wait_for("the word that gossip is degraded", || {
-            client.call("well");
-            (client.status().agent.gossip == GossipHealth::Degraded).then_some(())
-        });
-        sent.elapsed()
-    });
-    assert_eq!(victim.ctl(&["run", "shop", "--", "true"]).code, 75, "the breaker is as it was");
-    wait_for("gossip to come back", || {
-        client.call("well");
-        (client.status().agent.gossip == GossipHealth::Running && cluster.is_whole()).then_some(())
-    });
-    assert_eq!(victim.counter("gossip_deaths"), 1);
-    assert!(own(victim).incarnation > former.incarnation, "a life of its own");
-    wait_for("the other to hear what it says", || {
-        let told = cluster.agents[1].service("shop").peers;
-        told.iter().any(|digest| digest.node == "a" && digest.state == State::Open).then_some(())
-    });
-    [Timing { step: "the notice", took, limit: A_SECOND }]
+#[test]
+fn failed_gossip_is_reported_and_restarts_while_breakers_work() {
+    gossip_death::failed_gossip_is_reported_and_restarts_while_breakers_work();
 }
-
-timed!(failed_gossip_is_reported_and_restarts_while_breakers_work);

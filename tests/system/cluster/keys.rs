@@ -43,7 +43,7 @@ fn two_rotations_lose_nothing_and_a_restart_keeps_them() {
     for agent in &cluster.agents {
         assert_eq!(unopened(agent), 0);
     }
-    let seals = sealing(&cluster.agents[0]);
+    let seals = wait_for("all to agree", || Some(sealing(&cluster.agents[0])).filter(|id| !id.is_empty()));
     let mut last = cluster.agents.pop().expect("there are three");
     last.signal(Signal::TERM);
     last.wait_end();

@@ -1,4 +1,4 @@
-//! Several agents on loopback, with and without keys: shared knowledge, crashes, foreign datagrams and recovery.
+//! Several agents on loopback, with and without keys: shared knowledge, crashes and foreign datagrams.
 
 mod checks;
 mod crash;
@@ -14,7 +14,6 @@ mod overrides;
 mod rate_limit_views;
 mod rate_limits;
 mod recording;
-mod recovery;
 mod recursive_overrides;
 mod reduced_instances;
 mod rejections;
@@ -22,3 +21,10 @@ mod replacement;
 mod totals;
 mod views;
 mod warnings;
+
+/// Shared with the measurements, which also assert their bounds on time.
+mod scenarios {
+    pub(crate) mod crash;
+    pub(crate) mod gossip_death;
+    pub(crate) mod recording;
+}

@@ -172,7 +172,7 @@ fn agents_with_other_keys_do_not_hear_each_other() {
 
 #[test]
 fn gossip_off_is_a_circuit_breaker_all_the_same() {
-    let agent = Agent::alone(&policy("failure_threshold: 1"));
+    let agent = Agent::alone(&policy("failure_threshold: 1, recovery_timeout: 10m"));
     assert_eq!(agent.ctl(&["run", "demo", "--", "false"]).code, 1);
     assert_eq!(agent.ctl(&["check", "demo"]).code, 10);
     let members = agent.members();
@@ -187,9 +187,10 @@ fn two_agents_of_one_name_both_go_on_and_say_so() {
     let first = of("a", None, &[]).start();
     let second = of("a", None, &[first.gossip_address()]).start();
     wait_for("the clash to be noticed", || {
-        [&first, &second].iter().find(|agent| agent.counter("gossip_name_clashes") > 0).map(|agent| {
-            assert!(agent.log().contains("another agent uses this node ID"), "{}", agent.log());
-        })
+        let says_so = |agent: &Agent| {
+            agent.counter("gossip_name_clashes") > 0 && agent.log().contains("another agent uses this node ID")
+        };
+        (says_so(&first) || says_so(&second)).then_some(())
     });
     amiss(&second, "name_taken");
     for agent in [&first, &second] {

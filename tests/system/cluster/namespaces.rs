@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use breaker_client::wire::{CallReport, Faults, State};
 use breaker_client::{Client, Connector, Options, Permit};
-use breaker_tests::harness::{Agent, Cluster, eventually, flush, member, policy, wait_for};
+use breaker_tests::harness::{Agent, Cluster, PATIENCE, eventually, flush, member, policy, wait_for};
 use serde_json::json;
 
 fn run(agent: &Agent, namespace: &str, service: &str, command: &str) -> i32 {
@@ -104,7 +104,7 @@ fn callers_that_state_no_namespace_are_in_that_of_the_agent() {
 
 fn client(agent: &Agent, namespace: &str, service: &str) -> Client {
     let connector = Connector::path(&agent.socket()).in_namespace(namespace).as_service(service);
-    Client::connect_with(connector, &Options::with_deadline(Duration::from_secs(5)))
+    Client::connect_with(connector, &Options::with_deadline(PATIENCE))
 }
 
 #[tokio::test]
@@ -134,7 +134,7 @@ async fn a_drill_fails_calls_only_in_its_namespace() {
     let [peer, test, live] =
         [(0, "test"), (1, "test"), (1, "live")].map(|(host, name)| client(&cluster.agents[host], name, "shop"));
     let call = async |client: &Client| client.service("api").acquire().await.map(Permit::success);
-    let faults = Faults { fail_ppm: 1_000_000, delay_ms: 0, hosts_ppm: 1_000_000, for_ms: 60_000 };
+    let faults = Faults { fail_ppm: 1_000_000, delay_ms: 0, hosts_ppm: 1_000_000, for_ms: 600_000 };
     eventually("the drill to begin", || async {
         call(&test).await.ok();
         test.drill("api", faults).await.ok()

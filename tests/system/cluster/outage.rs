@@ -1,7 +1,7 @@
 //! A real service dies and comes back: one agent's breaker follows it, and the others show what they hear of that.
 
 use breaker_client::wire::{PeerDigest, State};
-use breaker_tests::harness::{Agent, Cluster, Web, policy, wait_for};
+use breaker_tests::harness::{Agent, Cluster, Web, counting_policy, policy, wait_for};
 
 /// What an agent shows of the words of its peers on the service.
 fn peers(agent: &Agent) -> Vec<PeerDigest> {
@@ -10,7 +10,8 @@ fn peers(agent: &Agent) -> Vec<PeerDigest> {
 
 #[test]
 fn peers_show_one_agents_outage_until_it_ends() {
-    let cluster = Cluster::start(3, &policy("failure_threshold: 4, recovery_timeout: 8s, success_threshold: 2"));
+    let cluster =
+        Cluster::start(3, &counting_policy("failure_threshold: 4, recovery_timeout: 10m, success_threshold: 2"));
     let (caller, others) = cluster.agents.split_first().expect("there are three");
     let mut web = Web::start();
     assert_eq!(caller.call("shop", &web).well().out, "well\n");
@@ -36,7 +37,7 @@ fn peers_show_one_agents_outage_until_it_ends() {
     }
 
     web.start_again();
-    wait_for("the end of Open", || (caller.service("shop").state == State::HalfOpen).then_some(()));
+    caller.end_open("shop");
     for other in others {
         wait_for("the others to show the probes", || {
             peers(other).iter().any(|digest| digest.state == State::HalfOpen).then_some(())
@@ -54,7 +55,7 @@ fn peers_show_one_agents_outage_until_it_ends() {
 
 #[test]
 fn failures_short_of_a_trip_are_shown_too() {
-    let cluster = Cluster::start(2, &policy("failure_threshold: off"));
+    let cluster = Cluster::start(2, &counting_policy("failure_threshold: off"));
     for _ in 0..3 {
         assert_eq!(cluster.agents[1].ctl(&["run", "shop", "--", "false"]).code, 1);
     }

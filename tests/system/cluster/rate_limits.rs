@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use breaker_client::{Client, Connector, Options};
-use breaker_tests::harness::{Agent, Cluster, wait_for};
+use breaker_tests::harness::{Agent, Cluster, PATIENCE, wait_for};
 
 fn limit(value: &str) -> String {
     format!("services: {{api: {{circuit_breaker: {{rate_limit: {value}}}}}}}")
@@ -28,24 +28,20 @@ fn difference(agent: &Agent) -> Option<String> {
 async fn jobs_on_three_hosts_share_one_limit() {
     let cluster = Cluster::start(3, &limit("{calls: 30, per: 1s}"));
     let job = |agent: &Agent| {
-        let client =
-            Client::connect_with(Connector::path(&agent.socket()), &Options::with_deadline(Duration::from_secs(20)));
+        let client = Client::connect_with(Connector::path(&agent.socket()), &Options::with_deadline(PATIENCE));
         tokio::spawn(async move {
-            let (api, mut times) = (client.service("api").with_wait(Duration::from_secs(60)), Vec::new());
+            let api = client.service("api").with_wait(PATIENCE);
             for _ in 0..40 {
                 api.run(async { Ok::<_, std::io::Error>(()) }).await.unwrap().unwrap();
-                times.push(Instant::now());
             }
-            times
         })
     };
-    let mut times = Vec::new();
+    let began = Instant::now();
     for job in cluster.agents.iter().map(job).collect::<Vec<_>>() {
-        times.extend(job.await.unwrap());
+        job.await.unwrap();
     }
-    times.sort();
     // Separate limits would need 1.3 s, and a shared one needs 4 s.
-    assert!(times[119] - times[0] >= Duration::from_secs(3), "{:?}", times[119] - times[0]);
+    assert!(began.elapsed() >= Duration::from_secs(3), "{:?}", began.elapsed());
 }
 
 #[test]
@@ -69,7 +65,7 @@ fn reload_adds_and_removes_a_limit() {
 
 #[test]
 #[ignore = "needs many seconds"]
-fn lengthy_hosts_with_different_limits_both_raise_a_notice() {
+fn hosts_with_different_limits_both_raise_a_notice() {
     let cluster = Cluster::start(2, &limit("{calls: 600, per: 1m}"));
     let [first, second] = &cluster.agents[..] else { unreachable!() };
     reload(second, "calls: 600", "calls: 60");

@@ -21,7 +21,9 @@ fn a_past_rejection_is_explained_with_the_setting_of_its_time() {
         Some(other.ctl(&["explain", "pay", "--at", &then]).well().out).filter(|text| text.contains(facts))
     });
     assert!(elsewhere.contains(&format!("Run this command on {node}.")), "{elsewhere}");
-    let periods = &other.service_view("pay").hosts[0].rejections;
+    let periods = wait_for("the caller to answer", || {
+        other.service_view("pay").hosts.into_iter().map(|host| host.rejections).find(|periods| !periods.is_empty())
+    });
     assert_eq!((periods[0].calls, periods[0].is_limit), (1, true));
 
     caller.signal(rustix::process::Signal::TERM);

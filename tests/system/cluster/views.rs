@@ -37,17 +37,21 @@ fn every_host_shows_the_same_start_and_cause_in_every_form() {
     for agent in [&*a, &*b, &*idle] {
         wait_for("the same view", || (facts(&agent.cluster_view()) == facts(&view)).then_some(()));
         let http = agent.http_socket();
-        let listed = serde_json::from_value(http.get("/v1/cluster/services").send().json()).unwrap();
-        let overview = serde_json::from_value(http.get("/v1/overview").send().json()["cluster"].take()).unwrap();
-        assert_eq!((facts(&listed), facts(&overview)), (facts(&view), facts(&view)));
-        let top = agent.ctl(&["top"]).well().out;
-        assert!(top.contains(&since[11..]) && top.contains("HTTP 503 for "), "{top}");
-        let explained = agent.ctl(&["explain", "pay"]).well();
-        assert!(
-            explained.out.contains(&format!("since {since}.\nCause: HTTP 503.\nAffected: 2 of 2")),
-            "{explained:?}"
-        );
-        assert_eq!(http.get("/v1/services/pay").send().json()["summary"]["since"], *since);
+        // Any one answer may lack a host that was late.
+        wait_for("the same view over HTTP", || {
+            let listed = serde_json::from_value(http.get("/v1/cluster/services").send().json()).unwrap();
+            let overview = serde_json::from_value(http.get("/v1/overview").send().json()["cluster"].take()).unwrap();
+            (facts(&listed) == facts(&view) && facts(&overview) == facts(&view)).then_some(())
+        });
+        wait_for("the start in top", || {
+            Some(agent.ctl(&["top"]).well().out)
+                .filter(|top| top.contains(&since[11..]) && top.contains("HTTP 503 for "))
+        });
+        let explanation = format!("since {since}.\nCause: HTTP 503.\nAffected: 2 of 2");
+        wait_for(&explanation, || agent.ctl(&["explain", "pay"]).well().out.find(&explanation));
+        wait_for("the start over HTTP", || {
+            (http.get("/v1/services/pay").send().json()["summary"]["since"] == *since).then_some(())
+        });
     }
     assert!(idle.ctl(&["explain", "catalog"]).well().err.is_empty(), "other hosts know the name");
 

@@ -4,11 +4,11 @@ use std::time::Duration;
 
 use breaker_client::wire::CallReport;
 use breaker_client::{Client, Connector, Options};
-use breaker_tests::harness::{Agent, Cluster, Ended, eventually, flush};
+use breaker_tests::harness::{Agent, Cluster, Ended, PATIENCE, eventually, flush};
 
 /// A process that is a service itself.
 fn client(agent: &Agent, service: &str) -> Client {
-    Client::connect_with(Connector::path(&agent.socket()).as_service(service), &Options::default())
+    Client::connect_with(Connector::path(&agent.socket()).as_service(service), &Options::with_deadline(PATIENCE))
 }
 
 #[tokio::test]

@@ -5,7 +5,7 @@ use breaker_client::wire::{CallReport, State};
 use breaker_tests::harness::{Agent, Hosts, wait_for};
 
 const CONFIG: &str = "cluster: {recovery_timeout: 10m}
-circuit_breaker: {recovery_timeout: 10m}
+circuit_breaker: {recovery_timeout: 10m, sliding_window: {size: 10m}}
 services: {pay: {circuit_breaker: {global: true}}, maps: {circuit_breaker: {global: true}}}";
 
 fn pool_seen_by(agent: &Agent, name: &str) -> Option<PoolSummary> {
@@ -33,11 +33,11 @@ fn pools_share_outages_and_overrides_and_survive_a_cut_link() {
         wait_for_state(agent, "pay", State::Open);
         assert_eq!(["maps", "db"].map(|service| agent.service(service).state), [State::Closed; 2]);
     }
-    let shown = hosts.agents[3].ctl(&["status", "--cluster", "pay"]).well().out;
-    assert!(
-        shown.contains("Region eu: pay is down on 2 of 2 hosts") && shown.contains("open in 1 other region"),
-        "{shown}"
-    );
+    wait_for("d to show the other region", || {
+        let shown = hosts.agents[3].ctl(&["status", "--cluster", "pay"]).well().out;
+        (shown.contains("Region eu: pay is down on 2 of 2 hosts") && shown.contains("open in 1 other region"))
+            .then_some(())
+    });
 
     // An override for the fleet waits out a cut link and the loss of a gateway. One for the cluster stays in it.
     hosts.set_pools_linked(false);

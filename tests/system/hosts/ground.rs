@@ -14,7 +14,7 @@ fn a_partition_separates_and_heals(ground: Ground) {
 
     hosts.isolate(2);
     wait_for("the third to hear nobody", || hosts.reaches_nobody(2).then_some(()));
-    assert!(!hosts.reaches_nobody(0) && !hosts.reaches_nobody(1), "the others hear each other");
+    wait_for("the others to hear each other", || (!hosts.reaches_nobody(0) && !hosts.reaches_nobody(1)).then_some(()));
     hosts.heal(2);
     wait_for("all to hear each other again", || hosts.is_whole().then_some(()));
 }

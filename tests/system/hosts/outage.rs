@@ -1,51 +1,37 @@
 //! A service dies for all hosts. The host that never called it rejects calls too, and all allow them when it is back.
 
-use std::time::{Duration, Instant};
-
 use breaker_client::wire::State;
-use breaker_tests::harness::{Ground, Hosts, Impairment, Timing, wait_for};
+use breaker_tests::harness::{Ground, Hosts, Impairment, Web, wait_for};
 
-use super::{callers_trip, config, peers, recover};
+use crate::scenarios::{callers_trip, config, host_without_calls_trips_with_its_peers, peers};
 
-/// Nobody need call a service to know that it is dead, and knowing takes moments. The time is what a command line on a
-/// busy machine with two cores takes to see it; the agents need a few milliseconds.
-const SECONDS: Duration = Duration::from_secs(5);
-
-fn host_without_calls_trips_and_recovers_with_its_peers(ground: Ground) -> [Timing; 1] {
-    // Open for 5 s at least: time to look at it before the first probe.
-    let hosts = Hosts::start(ground, &config("10s"));
-    hosts.suffer(Impairment { delay_ms: 2, loss_percent: 5 });
-    let (mut web, third) = (hosts.web(), &hosts.agents[2]);
-    callers_trip(&hosts, &mut web);
-    let tripped = Instant::now();
-    let told = wait_for("the third host to hear of both callers", || {
-        let told = peers(third, "shop");
-        (told.len() == 2).then_some(told)
+/// Every host calls until the service is closed on all of them; then calls go through everywhere.
+fn recover(hosts: &Hosts, web: &Web) {
+    wait_for("all hosts to be closed", || {
+        (0..hosts.agents.len()).for_each(|host| drop(hosts.call(host, "shop", web)));
+        hosts.all("shop").iter().all(|service| service.state == State::Closed).then_some(())
     });
-    assert_eq!(told, ["a", "b"]);
-    let rejected = wait_for("the third host to reject calls", || {
-        let asked = third.ctl(&["--format", "json", "check", "shop"]);
-        (asked.code == 10).then_some(asked)
-    });
-    let took = tripped.elapsed();
-    assert_eq!(rejected.json()["rejection"]["evidence"], "hearsay", "peers are all it knows of it: {rejected:?}");
-    assert_eq!(third.service("shop").state, State::Open);
-    let shown = third.ctl(&["status", "shop", "--peers"]).well().out;
-    for node in ["a ", "b "] {
-        assert!(shown.lines().any(|line| line.starts_with(node) && line.contains("open")), "{shown}");
+    for host in 0..hosts.agents.len() {
+        assert_eq!(hosts.call(host, "shop", web).well().out, "well\n");
     }
-    assert_eq!(hosts.call(2, "shop", &web).code, 75, "not one failed call of its own");
-    assert_eq!(third.service("shop").window.failed, 0);
+}
 
+fn host_without_calls_recovers_with_its_peers(ground: Ground) {
+    let hosts = Hosts::start(ground, &config("1s"));
+    hosts.suffer(Impairment { delay_ms: 2, loss_percent: 5 });
+    let mut web = hosts.web();
+    callers_trip(&hosts, &mut web);
+    wait_for("the third host to join the trip", || {
+        (hosts.agents[2].service("shop").state != State::Closed).then_some(())
+    });
     web.start_again();
     recover(&hosts, &web);
-    [Timing { step: "the third host's rejection", took, limit: SECONDS }]
 }
 
 /// The stage's partition, in the middle of an outage.
 fn isolated_host_decides_alone_and_joins_the_cluster_trip_on_return(ground: Ground) {
     // A long timeout, so that after the partition the host joins the existing cluster trip, not a new one.
-    let hosts = Hosts::start(ground, &config("60s"));
+    let hosts = Hosts::start(ground, &config("10m"));
     let (mut web, third) = (hosts.web(), &hosts.agents[2]);
     assert_eq!(hosts.call(2, "shop", &web).well().out, "well\n");
     hosts.isolate(2);
@@ -95,8 +81,9 @@ fn after_a_partition_and_an_outage_all_hosts_are_closed(ground: Ground) {
     }
 }
 
-on_each_ground!(timed host_without_calls_trips_and_recovers_with_its_peers);
 on_each_ground!(
+    host_without_calls_trips_with_its_peers,
+    host_without_calls_recovers_with_its_peers,
     isolated_host_decides_alone_and_joins_the_cluster_trip_on_return,
     after_a_partition_and_an_outage_all_hosts_are_closed
 );

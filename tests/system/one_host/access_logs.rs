@@ -29,7 +29,7 @@ fn services(ended: &Ended) -> Vec<Value> {
 
 #[test]
 #[ignore = "needs many seconds"]
-fn lengthy_several_logs_are_merged_and_each_is_read_once() {
+fn several_logs_are_merged_and_each_is_read_once() {
     let folder = Folder::new();
     folder.write("a.log", log("pay", 300..500, (503, 0.02)) + "reloading\n");
     folder.write("a.log.1", log("pay", 0..300, (503, 0.02)));
@@ -48,7 +48,7 @@ fn lengthy_several_logs_are_merged_and_each_is_read_once() {
 
 #[test]
 #[ignore = "needs many seconds"]
-fn lengthy_services_are_selected_by_trouble_or_by_name() {
+fn services_are_selected_by_trouble_or_by_name() {
     let folder = Folder::new();
     let all = [("hung", (499, 5.0)), ("busy", (429, 0.02)), ("slow", (200, 9.0)), ("cart", (200, 0.02))];
     folder.write("log", all.map(|(service, trouble)| log(service, 0..250, trouble)).concat());

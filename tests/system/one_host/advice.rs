@@ -36,7 +36,7 @@ fn verdict<'a>(document: &'a Value, policy: &str) -> Option<&'a Value> {
 
 #[test]
 #[ignore = "needs many seconds"]
-fn lengthy_advised_policy_is_written_once_and_applies_after_a_reload() {
+fn advised_policy_is_written_once_and_applies_after_a_reload() {
     let agent = Agent::alone(CONFIG);
     let file = agent.plan().folder().join("config.yaml");
     let advise =
@@ -71,7 +71,7 @@ fn an_override_is_an_incident_but_no_basis_for_advice() {
 
 #[test]
 #[ignore = "needs many seconds"]
-fn lengthy_without_a_file_the_running_policy_is_yours() {
+fn without_a_file_the_running_policy_is_yours() {
     let (agent, folder) = (Agent::alone(&format!("{CONFIG}http: off")), Folder::new());
     incident(&agent);
     let running = agent.ctl(&["--format", "json", "advise", "pay"]).well().json();

@@ -7,7 +7,7 @@ use std::io::{Read, Write};
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::pin::Pin;
 use std::task::{Context, Poll};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use axum::body::Bytes;
 use axum::http::{HeaderMap, Request, Response, Uri};
@@ -37,7 +37,7 @@ enum Reads {
     All,
     /// The first piece, and then it stops.
     Some,
-    /// All, but no longer than a moment.
+    /// The first piece, and then it waits in vain. A shorter silence than the time so far would count as a flowing body.
     Briefly,
 }
 
@@ -100,14 +100,15 @@ async fn a_call_behind_the_layer_ends_with_its_body() {
     let (ledger, address) = (Ledger::open(), serve());
     let mut guarded = BreakerLayer::by_host(ledger.client()).layer(hyper(HttpConnector::new()));
     for (path, reads, outcome, kind) in ANSWERS {
+        let began = Instant::now();
         let request = Request::get(format!("http://{address}/{path}")).body(String::new()).expect("it is one");
         let mut body = guarded.call(request).await.expect("it is answered").into_body();
         match reads {
             Reads::All => while next_piece(&mut body).await {},
             Reads::Some => assert!(next_piece(&mut body).await),
             Reads::Briefly => {
-                let all = timeout(MOMENT, async { while next_piece(&mut body).await {} });
-                all.await.expect_err("there is no end");
+                assert!(next_piece(&mut body).await);
+                timeout(began.elapsed() + MOMENT, next_piece(&mut body)).await.expect_err("there is no end");
             }
         }
         drop(body);
@@ -123,6 +124,7 @@ async fn a_call_behind_the_middleware_ends_with_its_body() {
     let middleware = BreakerMiddleware::by_host(ledger.client());
     let guarded = reqwest_middleware::ClientBuilder::new(reqwest::Client::new()).with(middleware).build();
     for (path, reads, outcome, kind) in ANSWERS {
+        let began = Instant::now();
         let mut answer = guarded.get(format!("http://{address}/{path}")).send().await.expect("it is answered");
         assert_eq!((answer.url().path(), answer.remote_addr()), (&*format!("/{path}"), Some(address)));
         match reads {
@@ -132,7 +134,8 @@ async fn a_call_behind_the_middleware_ends_with_its_body() {
                 drop(answer);
             }
             Reads::Briefly => {
-                timeout(MOMENT, answer.text()).await.expect_err("there is no end");
+                answer.chunk().await.expect("a piece");
+                timeout(began.elapsed() + MOMENT, answer.text()).await.expect_err("there is no end");
             }
         }
         assert_reported(&ledger, outcome, kind, &format!("{path}, read {reads:?}"));

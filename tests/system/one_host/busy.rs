@@ -1,105 +1,55 @@
 //! A busy application or a delayed agent: rejections and limits hold, and load alone rejects nothing.
 
-use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
 use std::time::{Duration, Instant};
 
 use breaker_client::wire::State;
-use breaker_client::{Client, Connector, Options, Permit, Rejected, Service, Standing, blocking};
-use breaker_tests::harness::{Agent, eventually, policy, wait_for};
+use breaker_client::{Client, Connector, Options, Permit, Rejected, Service, Standing};
+use breaker_tests::harness::{Agent, PATIENCE, Patience, eventually, flush, policy};
 use rustix::process::Signal;
-use tokio::task::JoinSet;
 
-fn client(agent: &Agent) -> Client {
-    Client::connect(agent.socket())
+use crate::clock::StoppedClock;
+use crate::scenarios::bursts::{self, Load, located};
+
+const PATIENT: Load = Load { deadline: PATIENCE, work: Duration::ZERO };
+
+fn patient_client(agent: &Agent) -> Client {
+    Client::connect_with(Connector::path(&agent.socket()), &Options::with_deadline(PATIENCE))
 }
 
-/// Starts tasks that each compute for a while and then acquire, and returns the permits. Together they keep the runtime
-/// busy for far longer than the deadline.
-async fn burst(service: &Service, tasks: usize) -> Vec<Permit<'static>> {
-    let mut running = JoinSet::new();
-    for _ in 0..tasks {
-        let service = service.clone();
-        running.spawn(async move {
-            let began = Instant::now();
-            while began.elapsed() < Duration::from_micros(100) {
-                std::hint::spin_loop();
-            }
-            service.acquire().await.map(Permit::into_owned)
-        });
-    }
-    running.join_all().await.into_iter().flatten().collect()
-}
-
-/// Makes a call while the agent is stopped. On a machine so slow that the agent counts as lost by then, it tries again.
-async fn while_stopped<'s>(agent: &Agent, service: &'s Service) -> Result<Permit<'s>, Rejected> {
-    eventually("a call within the agent's heartbeat", || async {
+/// Makes a call while the agent is stopped. The heartbeat ages in real time, so a stop that outlasts it is repeated.
+async fn while_stopped<'s>(agent: &Agent, clock: &StoppedClock, service: &'s Service) -> Result<Permit<'s>, Rejected> {
+    let patience = Patience::new("a call within the agent's heartbeat");
+    loop {
+        let began = Instant::now();
         drop(service.acquire().await);
         agent.signal(Signal::STOP);
-        let began = Instant::now();
-        let answer = service.acquire().await;
+        let answer = clock.run(service.acquire()).await;
         agent.signal(Signal::CONT);
-        (began.elapsed() < Duration::from_millis(700)).then_some(answer)
-    })
-    .await
-}
-
-async fn located(client: &Client, service: &Service) {
-    drop(service.acquire().await);
-    client.flush().await.ok();
-    eventually("the slot", || async { client.query(service.path()).await.ok() }).await;
-}
-
-#[tokio::test]
-async fn the_first_burst_of_a_process_does_not_pass_an_override() {
-    let agent = Agent::alone("");
-    agent.ctl(&["force-open", "payments"]).well();
-    let client = client(&agent);
-    assert_eq!(burst(&client.service("payments"), 3_000).await.len(), 0, "{:?}", client.counters());
-    assert_eq!(burst(&client.service("search"), 3_000).await.len(), 3_000);
-}
-
-#[tokio::test]
-async fn bursts_fill_a_cap_exactly_and_free_it_again() {
-    let agent = Agent::alone(&policy("max_concurrent: 5"));
-    let client = client(&agent);
-    let service = client.service("payments");
-    for _ in 0..3 {
-        let permits = burst(&service, 3_000).await;
-        assert_eq!(permits.len(), 5, "{:?}", client.counters());
-        permits.into_iter().for_each(Permit::success);
+        if began.elapsed() < Duration::from_millis(700) {
+            return answer;
+        }
+        patience.check();
     }
 }
 
-#[tokio::test]
-async fn more_permits_than_the_queue_holds_are_all_returned() {
-    let agent = Agent::alone(&policy("max_concurrent: 3000"));
-    let client = client(&agent);
-    let permits = burst(&client.service("payments"), 3_000).await;
-    assert_eq!(permits.len(), 3_000);
-    permits.into_iter().for_each(Permit::success);
-    eventually("no call in flight", || async { (agent.service("payments").in_flight == 0).then_some(()) }).await;
+#[test]
+fn the_first_burst_of_a_process_does_not_pass_an_override() {
+    bursts::the_first_burst_of_a_process_does_not_pass_an_override(PATIENT);
 }
 
-#[tokio::test]
-async fn only_a_possible_probe_asks_the_agent() {
-    let agent = Agent::alone(&policy("failure_threshold: 1, recovery_timeout: 10ms, success_threshold: 1, ramp: off"));
-    let client = client(&agent);
-    let service = client.service("payments");
-    located(&client, &service).await;
-    service.acquire().await.expect("closed").failure("connect");
-    eventually("half-open", || async { (agent.service("payments").state == State::HalfOpen).then_some(()) }).await;
-    let asked = || {
-        let counters = client.counters();
-        counters.granted + counters.rejected + counters.unguarded - counters.by_page
-    };
-    let before = asked();
-    let mut probes = burst(&service, 2_000).await;
-    probes.extend(burst(&service, 2_000).await);
-    assert_eq!((probes.len(), asked() - before), (1, 1), "{:?}", client.counters());
-    probes.into_iter().for_each(Permit::success);
-    // The next call sees the effect of this process's own probe, although the page does not show it yet.
-    drop(service.acquire().await.expect("the probe has succeeded"));
+#[test]
+fn bursts_fill_a_cap_exactly_and_free_it_again() {
+    bursts::bursts_fill_a_cap_exactly_and_free_it_again(PATIENT);
+}
+
+#[test]
+fn more_permits_than_the_queue_holds_are_all_returned() {
+    bursts::more_permits_than_the_queue_holds_are_all_returned(PATIENT);
+}
+
+#[test]
+fn only_a_possible_probe_asks_the_agent() {
+    bursts::only_a_possible_probe_asks_the_agent(PATIENT);
 }
 
 #[tokio::test]
@@ -107,35 +57,51 @@ async fn a_delayed_agent_keeps_its_cap_and_rejects_nothing_else() {
     let config = "services: {capped: {circuit_breaker: {max_concurrent: 5}}, \
                   shadow: {circuit_breaker: {enforce: 0%, failure_threshold: 1, recovery_timeout: 10ms}}}";
     let agent = Agent::alone(config);
-    let client = client(&agent);
+    let (clock, client) = (StoppedClock::new(), Client::connect(agent.socket()));
     let [capped, shadow] = ["capped", "shadow"].map(|name| client.service(name));
     located(&client, &capped).await;
     located(&client, &shadow).await;
-    assert!(while_stopped(&agent, &capped).await.expect_err("no slot is confirmed").is_saturated());
-    eventually("the late grant to return", || async { (agent.service("capped").in_flight == 0).then_some(()) }).await;
+    assert!(while_stopped(&agent, &clock, &capped).await.expect_err("no slot is confirmed").is_saturated());
+    let is_returned = || async { (agent.service("capped").in_flight == 0).then_some(()) };
+    clock.run(eventually("the late grant to return", is_returned)).await;
     shadow.acquire().await.expect("closed").failure("connect");
-    eventually("half-open", || async { (agent.service("shadow").state == State::HalfOpen).then_some(()) }).await;
-    drop(while_stopped(&agent, &shadow).await.expect("shadow mode never rejects"));
+    let is_half_open = || async { (agent.service("shadow").state == State::HalfOpen).then_some(()) };
+    clock.run(eventually("half-open", is_half_open)).await;
+    drop(while_stopped(&agent, &clock, &shadow).await.expect("shadow mode never rejects"));
 }
 
-/// Makes a process's first call to `payments` while the agent is stopped for `pause`. Returns whether it was allowed,
-/// and whether the answer came before the agent resumed.
+/// Calls `payments` while the agent is stopped for `pause`. Returns whether the call was allowed, and whether the answer
+/// came before the agent resumed.
+async fn call_across(pause: Duration, agent: &Agent, clock: &StoppedClock, client: &Client) -> (bool, bool) {
+    agent.signal(Signal::STOP);
+    let mut call = std::pin::pin!(client.acquire("payments"));
+    let early = clock.run(tokio::time::timeout(pause, &mut call)).await;
+    agent.signal(Signal::CONT);
+    match early {
+        Ok(answer) => (answer.is_ok(), true),
+        Err(_) => (call.await.is_ok(), false),
+    }
+}
+
+/// The same for a connected process that has not called `payments` yet.
 async fn first_call(agent: &Agent, pause: Duration) -> (bool, bool) {
     eventually("a pause within the agent's heartbeat", || async {
-        let client = client(agent);
+        let (clock, client, began) = (StoppedClock::new(), Client::connect(agent.socket()), Instant::now());
         located(&client, &client.service("search")).await;
-        agent.signal(Signal::STOP);
-        let began = Instant::now();
-        let mut call = std::pin::pin!(client.acquire("payments"));
-        let early = tokio::time::timeout(pause, &mut call).await;
-        agent.signal(Signal::CONT);
-        let result = match early {
-            Ok(answer) => (answer.is_ok(), true),
-            Err(_) => (call.await.is_ok(), false),
-        };
+        let result = call_across(pause, agent, &clock, &client).await;
         (began.elapsed() < Duration::from_millis(900)).then_some(result)
     })
     .await
+}
+
+#[tokio::test]
+async fn a_process_that_has_never_connected_waits_a_quarter_of_a_second_beyond_its_deadline() {
+    let (agent, clock) = (Agent::alone(""), StoppedClock::new());
+    agent.ctl(&["force-open", "payments"]).well();
+    for (ms, expected) in [(200, (false, false)), (400, (true, true))] {
+        let client = Client::connect(agent.socket());
+        assert_eq!(call_across(Duration::from_millis(ms), &agent, &clock, &client).await, expected, "{ms} ms");
+    }
 }
 
 #[tokio::test]
@@ -153,7 +119,7 @@ async fn a_first_call_waits_for_a_stopped_agent_only_if_that_may_reject_it() {
 async fn an_idle_service_is_decided_by_the_page_that_the_client_has() {
     let agent = Agent::alone("");
     agent.ctl(&["force-open", "payments"]).well();
-    let client = client(&agent);
+    let client = patient_client(&agent);
     let service = client.service("payments");
     located(&client, &service).await;
     for is_watched in [true, false] {
@@ -171,7 +137,8 @@ async fn an_idle_service_is_decided_by_the_page_that_the_client_has() {
 async fn outcomes_of_unguarded_calls_reach_the_next_agent() {
     let mut agent = Agent::alone(&policy("sliding_window: {size: 10m}"));
     agent.kill();
-    let client = client(&agent);
+    // The client keeps outcomes only for some seconds.
+    let (clock, client) = (StoppedClock::new(), patient_client(&agent));
     let service = client.service("payments");
     for call in 0..60 {
         let permit = service.acquire().await.expect("there is no agent");
@@ -179,8 +146,8 @@ async fn outcomes_of_unguarded_calls_reach_the_next_agent() {
         if call >= 54 { permit.failure("connect") } else { permit.success() }
     }
     agent.start_again();
-    eventually("the agent", || async { client.query("payments").await.ok() }).await;
-    client.flush().await.ok();
+    flush(&client).await;
+    drop(clock);
     eventually("the outcomes", || async { (agent.service("payments").window.total == 60).then_some(()) }).await;
     let status = agent.service("payments");
     assert_eq!((status.window.failed, status.state), (6, State::Closed), "no success has outdated these failures");
@@ -188,19 +155,5 @@ async fn outcomes_of_unguarded_calls_reach_the_next_agent() {
 
 #[test]
 fn threads_keep_a_cap() {
-    let agent = Agent::alone(&policy("max_concurrent: 5"));
-    let client = blocking::Client::connect_with(Connector::path(&agent.socket()), &Options::default()).unwrap();
-    let (allowed, asked) = (Arc::new(AtomicU64::new(0)), AtomicU64::new(0));
-    std::thread::scope(|threads| {
-        for _ in 0..64 {
-            threads.spawn(|| {
-                let service = client.service("payments");
-                let permit = service.acquire();
-                allowed.fetch_add(permit.is_ok().into(), SeqCst);
-                asked.fetch_add(1, SeqCst);
-                wait_for("all threads", || (asked.load(SeqCst) == 64).then_some(()));
-            });
-        }
-    });
-    assert_eq!(allowed.load(SeqCst), 5);
+    bursts::threads_keep_a_cap(PATIENT);
 }

@@ -7,8 +7,8 @@ use breaker_tests::harness::{Agent, Folder, Plan, Web, WebHealth, wait_for};
 use tonic_health::ServingStatus;
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs much computation"]
-async fn lengthy_health_check_trips_an_idle_service_and_real_calls_close_it() {
+#[ignore = "needs many seconds"]
+async fn health_check_trips_an_idle_service_and_real_calls_close_it() {
     let (web, folder) = (Web::start(), Folder::new());
     let (reporter, health) = tonic_health::server::health_reporter();
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("loopback is there");

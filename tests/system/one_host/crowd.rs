@@ -2,14 +2,14 @@
 
 use std::io::Write;
 use std::os::unix::net::UnixStream;
-use std::time::{Duration, Instant};
 
 use breaker_agent::socket::server::{CONNECTIONS_MAX, KEPT_FOR_ROOT};
-use breaker_client::wire::{Greeting, Request, State, WithPeers};
+use breaker_client::wire::{Greeting, State};
 use breaker_client::{AskError, Client, Connector, Options, Standing};
-use breaker_tests::harness::{Agent, Frames, Plan, Timing, policy, wait_for};
-use breaker_tests::timed;
+use breaker_tests::harness::{Frames, PATIENCE, Plan, wait_for};
 use rustix::process::{Resource, Rlimit, Signal, getrlimit, setrlimit};
+
+use crate::scenarios::neighbours;
 
 /// The soft limit of open files that most systems give a process.
 const FILES_USUAL: u32 = 1_024;
@@ -42,8 +42,7 @@ async fn connection_beyond_limit_is_refused() {
     let one_more = Frames::try_connect(&agent.socket());
     assert!(matches!(one_more, Ok((_, Greeting::Full))), "one more is told so: {one_more:?}");
 
-    let client =
-        Client::connect_with(Connector::path(&agent.socket()), &Options::with_deadline(Duration::from_secs(5)));
+    let client = Client::connect_with(Connector::path(&agent.socket()), &Options::with_deadline(PATIENCE));
     let permit = client.acquire("demo").await.expect("fails open");
     assert_eq!(permit.standing(), &Standing::Unguarded(AskError::AgentFull));
     let refused = agent.ctl(&["status"]);
@@ -95,32 +94,7 @@ fn under_a_low_hard_limit_clients_are_refused_and_everything_else_works() {
     }
 }
 
-/// The agent waits 5 s for such a client; until then, and after, another one is served as if it were alone.
-fn client_that_does_not_read_is_disconnected_and_blocks_no_other() -> [Timing; 2] {
-    let agent = Agent::alone(&policy("failure_threshold: off"));
-    let mut deaf = agent.connect();
-    deaf.stream().set_write_timeout(Some(Duration::from_millis(200))).expect("a socket takes a timeout");
-    let status = || Request::Status { service: None, after: None, limit: 100, peers: WithPeers::No };
-    let began = Instant::now();
-    // Until neither side's buffers take more: then the agent waits for it.
-    while deaf.send(status()).is_ok() {}
-
-    let mut other = agent.connect();
-    let mut slowest = Duration::ZERO;
-    other.call("demo");
-    assert_eq!(other.counter("connections_cut_off_slow"), 0, "it is answered while the agent waits for the first");
-    wait_for("the deaf client to be cut off", || {
-        for _ in 0..20 {
-            slowest = slowest.max(other.call("demo"));
-        }
-        (other.counter("connections_cut_off_slow") == 1).then_some(())
-    });
-    assert!(began.elapsed() > Duration::from_secs(3), "it is given some time");
-    assert_eq!(other.status().agent.connections, 1);
-    [
-        Timing { step: "the slowest call", took: slowest, limit: Duration::from_millis(500) },
-        Timing { step: "the disconnection", took: began.elapsed(), limit: Duration::from_secs(15) },
-    ]
+#[test]
+fn client_that_does_not_read_is_disconnected_and_blocks_no_other() {
+    neighbours::client_that_does_not_read_is_disconnected_and_blocks_no_other();
 }
-
-timed!(client_that_does_not_read_is_disconnected_and_blocks_no_other);

@@ -1,23 +1,21 @@
 //! The Rust client's default pool, which counts its calls exactly only while it is busy.
 
-use std::time::Duration;
-
 use breaker_client::{Client, Connector, Options};
-use breaker_tests::harness::{Agent, eventually, policy};
+use breaker_tests::harness::{Agent, PATIENCE, eventually, policy};
 
 #[tokio::test]
 async fn calls_that_the_page_decided_count_for_the_reserve_until_they_end() {
-    let patience = Duration::from_secs(10);
-    let mut agent = Agent::alone(&policy(""));
-    let client = Client::connect_with(Connector::path(&agent.socket()), &Options::with_deadline(patience));
+    // The agent must not limit the calls, however long they have been held.
+    let mut agent = Agent::alone(&policy("adaptive_concurrency: false"));
+    let client = Client::connect_with(Connector::path(&agent.socket()), &Options::with_deadline(PATIENCE));
     let (service, mut held) = (client.service("payments"), Vec::new());
     service.acquire().await.unwrap().success();
-    client.flush_timeout(patience).await.unwrap();
+    client.flush_timeout(PATIENCE).await.unwrap();
     for _ in 0..3 {
         for _ in 0..2_500 {
             held.push(service.acquire().await.unwrap());
         }
-        client.flush_timeout(patience).await.unwrap();
+        client.flush_timeout(PATIENCE).await.unwrap();
     }
     assert_eq!(client.counters().by_page, 7_500);
 

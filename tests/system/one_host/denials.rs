@@ -9,7 +9,7 @@ use breaker_client::fallback::{Answer, WithFallback};
 use breaker_client::testing::FakeAgent;
 use breaker_client::wire::CallReport;
 use breaker_client::{CallError, Connector, Options, blocking};
-use breaker_tests::harness::Agent;
+use breaker_tests::harness::{Agent, PATIENCE, free_address};
 
 const AGE: Duration = Duration::from_secs(600);
 
@@ -63,9 +63,9 @@ async fn only_a_kind_of_the_programs_own_marks_an_unknown_error() {
 
 #[tokio::test]
 async fn reqwests_failures_are_answered_but_no_denial() {
-    let http = reqwest::Client::builder().no_proxy().timeout(Duration::from_secs(1)).build().unwrap();
+    let http = reqwest::Client::builder().no_proxy().build().unwrap();
     let silent = TcpListener::bind("127.0.0.1:0").unwrap();
-    let refusing = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
+    let (refusing, hanging) = (free_address(), format!("http://{}/", silent.local_addr().unwrap()));
     for (url, expected) in [
         (serve("HTTP/1.1 403 Forbidden\r\ncontent-length: 0\r\n\r\n"), false),
         (serve("HTTP/1.1 503 Unavailable\r\ncontent-length: 0\r\n\r\n"), true),
@@ -73,10 +73,11 @@ async fn reqwests_failures_are_answered_but_no_denial() {
         (serve("garbage\r\n\r\n"), true),
         (serve(""), true),
         (format!("http://{refusing}/"), true),
-        (format!("http://{}/", silent.local_addr().unwrap()), true),
+        (hanging.clone(), true),
     ] {
+        let timeout = if url == hanging { Duration::from_millis(50) } else { PATIENCE };
         let read = || async {
-            let response = http.get(&url).send().await?;
+            let response = http.get(&url).timeout(timeout).send().await?;
             anyhow::ensure!(response.status() != 403, "no access");
             Ok(response.error_for_status()?.text().await?)
         };
@@ -101,7 +102,8 @@ async fn an_own_error_is_answered_by_the_status_that_its_classifier_reports() {
 #[test]
 fn the_blocking_client_answers_no_denial() {
     let agent = Agent::alone("{}");
-    let client = blocking::Client::connect_with(Connector::path(&agent.socket()), &Options::default()).unwrap();
+    let client =
+        blocking::Client::connect_with(Connector::path(&agent.socket()), &Options::with_deadline(PATIENCE)).unwrap();
     let documents = client.service("documents").with_fallback().or_cached(AGE, 10, (1_000, |_: &u8| 1));
     let call = |result: Result<u8, ErrorKind>| {
         documents.call("key", |_| result.map_err(io::Error::from), CallReport::of_result)

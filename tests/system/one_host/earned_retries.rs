@@ -38,7 +38,9 @@ const BUDGET: u32 = 110;
 #[tokio::test]
 async fn random_errors_are_served_almost_as_with_plain_retries() {
     for (share, plain) in [(0.2, 992), (0.4, 936)] {
-        let (served, _) = run(CallReport::failure("http_500"), at_random(share)).await;
+        // Only a quick failure earns a retry.
+        let quick = CallReport::failure("http_500").took(Duration::from_millis(1));
+        let (served, _) = run(quick, at_random(share)).await;
         assert!(served >= plain - 50, "{served} at {share}");
     }
 }

@@ -3,11 +3,11 @@
 use std::io::{BufRead, BufReader, Read};
 use std::os::unix::process::CommandExt;
 use std::process::Command;
-use std::time::{Duration, Instant};
 
-use breaker_tests::harness::{Agent, Ended, Folder, HttpClient, Plan, Timing, policy, require_root, wait_for};
-use breaker_tests::timed;
+use breaker_tests::harness::{Agent, Ended, Folder, HttpClient, Plan, policy, require_root, wait_for};
 use serde_json::{Value, json};
+
+use crate::scenarios::shutdown;
 
 /// Some other user, whom the socket lets in, and one whom nothing does.
 const USER: u32 = 12_345;
@@ -24,7 +24,7 @@ fn ask(agent: &Agent, path: &str, body: Option<&Value>) -> (u16, Value) {
 
 #[test]
 fn a_program_without_a_library_is_guarded_like_one_with() {
-    let agent = agent(&policy("failure_threshold: 3"));
+    let agent = agent(&policy("failure_threshold: 3, recovery_timeout: 10m"));
     for _ in 0..3 {
         let (status, granted) = ask(&agent, "/v1/acquire", Some(&json!({"service": "pay/a"})));
         assert_eq!((status, &granted["allowed"]), (200, &json!(true)));
@@ -137,7 +137,7 @@ fn the_socket_lets_users_call_and_only_operators_operate() {
     let agent = agent("socket: {mode: '0666'}\n");
     let status = |uid: u32, path: &str, body: Option<&Value>| -> u16 {
         let mut curl = Command::new("curl");
-        curl.args(["-sS", "--max-time", "10", "--output", "/dev/null", "--write-out", "%{http_code}"]);
+        curl.args(["-sS", "--max-time", "60", "--output", "/dev/null", "--write-out", "%{http_code}"]);
         curl.arg("--unix-socket").arg(agent.plan().folder().join("a.http.sock")).arg(format!("http://agent{path}"));
         curl.args(body.iter().flat_map(|body| ["--json".to_owned(), body.to_string()]));
         Ended::of(curl.uid(uid).gid(uid)).well().out.parse().expect("a status")
@@ -196,16 +196,7 @@ fn a_stream_asks_proxies_not_to_buffer_it() {
     assert_eq!(response.headers()["x-accel-buffering"], "no");
 }
 
-fn a_stream_ends_with_its_agent_and_does_not_keep_it() -> [Timing; 1] {
-    let mut agent = agent(&policy("failure_threshold: 3"));
-    let mut stream = Stream::begin(&agent, Some("1-1"));
-    agent.ctl(&["force-open", "a"]).well();
-    stream.next();
-    agent.signal(rustix::process::Signal::TERM);
-    let signalled = Instant::now();
-    assert!(agent.wait_end().success());
-    stream.0.read_to_end(&mut Vec::new()).expect("the stream ends");
-    [Timing { step: "the shutdown", took: signalled.elapsed(), limit: Duration::from_secs(3) }]
+#[test]
+fn a_stream_ends_with_its_agent_and_does_not_keep_it() {
+    shutdown::a_stream_ends_with_its_agent_and_does_not_keep_it();
 }
-
-timed!(a_stream_ends_with_its_agent_and_does_not_keep_it);

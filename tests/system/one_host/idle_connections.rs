@@ -9,8 +9,10 @@ use breaker_client::fallback::Answer;
 use breaker_client::middleware::BreakerMiddleware;
 use breaker_client::testing::FakeAgent;
 use breaker_client::{CallReport, Client, Connector, LocalBreaker, Options, Outcome, RetryPolicy};
-use breaker_tests::harness::{Agent, Folder, Ledger, PATIENCE, flush, policy};
+use breaker_tests::harness::{Agent, Folder, Ledger, PATIENCE, counting_policy, flush};
 use reqwest_middleware::{ClientBuilder, Result};
+
+use crate::clock::StoppedClock;
 
 const IDLE: Duration = Duration::from_secs(1);
 
@@ -57,7 +59,7 @@ impl Pool {
 
 #[tokio::test]
 async fn enclosing_guards_count_nothing_but_still_fall_back_and_retry() {
-    let agent = Agent::alone(&policy("failure_threshold: 1000"));
+    let agent = Agent::alone(&counting_policy("failure_threshold: 1000"));
     let client = &Client::connect_with(Connector::path(&agent.socket()), &Options::with_deadline(PATIENCE));
     let (pay, classify) = (client.service("pay"), CallReport::of_result);
     let [swallowed, held, replaced, retried, repeated] = Pool::idle().await;
@@ -103,8 +105,9 @@ async fn a_connection_is_busy_until_its_body_is_read() {
     for status in [200, 503] {
         let (fake, pool) = (FakeAgent::new(), Pool::new(status));
         let client = &fake.client();
+        let _clock = StoppedClock::new();
         let response = pool.send(client).await.unwrap();
-        tokio::time::sleep(IDLE).await;
+        tokio::time::advance(IDLE).await;
         response.text().await.unwrap();
         pool.get(client).await.expect_err("the connection is closed");
         flush(client).await;

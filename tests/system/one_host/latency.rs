@@ -3,8 +3,8 @@
 use std::cell::Cell;
 use std::time::Duration;
 
-use breaker_client::{AcquireOptions, Client, MeasuredBy};
-use breaker_tests::harness::{Agent, eventually, policy};
+use breaker_client::{AcquireOptions, Client, Connector, MeasuredBy, Options};
+use breaker_tests::harness::{Agent, PATIENCE, eventually, policy};
 
 /// Calls of 10 to 110 ms, all alike often: half take 60 ms or less, 95 % take 105 ms or less.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -12,7 +12,7 @@ async fn sampled_latency_quantiles_are_near_the_true_ones() {
     for judged in ["off", "50%"] {
         let agent =
             Agent::alone(&policy(&format!("failure_criteria: {{slow_call_rate: {judged}, slow_call_duration: 1m}}")));
-        let client = Client::connect(agent.socket());
+        let client = Client::connect_with(Connector::path(&agent.socket()), &Options::with_deadline(PATIENCE));
         let service = client.service("shop");
         let options = AcquireOptions { measured_by: MeasuredBy::Caller, ..AcquireOptions::default() };
         // The calls continue until the samples suffice, however few a busy machine takes in a second.

@@ -46,10 +46,8 @@ fn classify(ended: &Result<u32, &'static str>) -> CallReport {
     }
 }
 
-const DEADLINE: Duration = Duration::from_secs(5);
-
 fn layer(agent: &Agent) -> BreakerLayer<u32, u32, &'static str> {
-    layer_of(Client::connect_with(Connector::path(&agent.socket()), &Options::with_deadline(DEADLINE)))
+    layer_of(Client::connect_with(Connector::path(&agent.socket()), &Options::with_deadline(PATIENCE)))
 }
 
 fn layer_of(client: Client) -> BreakerLayer<u32, u32, &'static str> {
@@ -59,8 +57,8 @@ fn layer_of(client: Client) -> BreakerLayer<u32, u32, &'static str> {
 #[tokio::test]
 async fn a_layer_counts_allowed_calls_and_rejects_when_open() {
     let agent =
-        Agent::alone(&policy("failure_threshold: 3, timeout: 50ms, recovery_timeout: 1m, sliding_window: {size: 10m}"));
-    let client = Client::connect_with(Connector::path(&agent.socket()), &Options::with_deadline(DEADLINE));
+        Agent::alone(&policy("failure_threshold: 3, timeout: 50ms, recovery_timeout: 1h, sliding_window: {size: 10m}"));
+    let client = Client::connect_with(Connector::path(&agent.socket()), &Options::with_deadline(PATIENCE));
     let mut guarded = layer_of(client.clone()).layer(Echo);
     for asked in 2..2_000 {
         assert_eq!(guarded.call(asked).await, Ok(asked));
@@ -84,7 +82,7 @@ async fn a_layer_counts_allowed_calls_and_rejects_when_open() {
     })
     .await;
     assert_eq!(rejected.state(), State::Open);
-    assert!(rejected.retry_after().is_some_and(|wait| wait > Duration::from_secs(25)));
+    assert!(rejected.retry_after().is_some_and(|wait| wait > Duration::from_mins(50)));
 }
 
 /// Tested with the page and with the agent deciding.
@@ -125,7 +123,7 @@ async fn a_call_that_has_to_ask_waits_and_then_goes() {
 #[tokio::test]
 async fn silent_streams_are_in_flight_once_their_method_has_responded_promptly() {
     let agent = Agent::alone("");
-    let client = Client::connect_with(Connector::path(&agent.socket()), &Options::with_deadline(DEADLINE));
+    let client = Client::connect_with(Connector::path(&agent.socket()), &Options::with_deadline(PATIENCE));
     let server = service_fn(
         async |request: Request<bool>| {
             if *request.body() { Ok::<_, String>(Response::new(())) } else { pending().await }
@@ -149,7 +147,7 @@ async fn silent_streams_are_in_flight_once_their_method_has_responded_promptly()
 #[tokio::test]
 async fn unsent_call_releases_the_inner_services_slot() {
     let agent = Agent::alone("");
-    let client = Client::connect_with(Connector::path(&agent.socket()), &Options::with_deadline(DEADLINE));
+    let client = Client::connect_with(Connector::path(&agent.socket()), &Options::with_deadline(PATIENCE));
     let layer = BreakerLayer::new(
         client.clone(),
         |asked: &u32| Cow::Borrowed(if *asked == 7 { "dead" } else { "well" }),
@@ -162,14 +160,14 @@ async fn unsent_call_releases_the_inner_services_slot() {
     let patience = Patience::new("calls that the page decides");
     while client.counters().by_page < 10 {
         patience.check();
-        let own = timeout(DEADLINE, async { first.ready().await.expect("it is").call(7).await });
+        let own = timeout(PATIENCE, async { first.ready().await.expect("it is").call(7).await });
         assert!(matches!(own.await.expect("nobody has the slot"), Err(CallError::Rejected(_))));
-        let other = timeout(DEADLINE, async { second.ready().await.expect("it is").call(8).await });
+        let other = timeout(PATIENCE, async { second.ready().await.expect("it is").call(8).await });
         assert_eq!(other.await.expect("nobody has the slot"), Ok(8));
     }
     let late = deadline::within(Duration::ZERO, async { first.ready().await.expect("it is").call(8).await });
-    assert_eq!(timeout(DEADLINE, late).await.expect("nobody has the slot"), Err(CallError::Timeout(Duration::ZERO)));
-    assert_eq!(timeout(DEADLINE, second.ready()).await.expect("nobody has the slot").map(drop), Ok(()));
+    assert_eq!(timeout(PATIENCE, late).await.expect("nobody has the slot"), Err(CallError::Timeout(Duration::ZERO)));
+    assert_eq!(timeout(PATIENCE, second.ready()).await.expect("nobody has the slot").map(drop), Ok(()));
 }
 
 /// A share is drawn once: not by the page and then by the agent, and not anew when the agent has to be asked.
@@ -178,7 +176,7 @@ fn half_enforcement_allows_exactly_half_of_the_calls_however_they_are_made() {
     let agent = Agent::alone(&policy("max_concurrent: 1000, enforce: 50%"));
     agent.ctl(&["force-open", "echo"]).well();
     let connector = || Connector::path(&agent.socket());
-    let options = Options::with_deadline(DEADLINE);
+    let options = Options::with_deadline(PATIENCE);
     let goes = |client: &Client, mut call: Box<dyn FnMut() -> bool + '_>| {
         // The first ones find out where to look.
         let patience = Patience::new("a call that the page decides");

@@ -1,24 +1,19 @@
 //! The client library against a real agent: calls guarded, the agent lost and found again.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use breaker_agent::core::name::ServiceName;
 use breaker_client::testing::FakeAgent;
 use breaker_client::wire::{CallReport, State};
-use breaker_client::{AcquireOptions, AskError, CallError, Client, Connector, Options, Standing};
-use breaker_tests::harness::{Agent, Patience, Timing, eventually, flush, policy};
-use breaker_tests::timed;
-use rustix::process::Signal;
+use breaker_client::{CallError, Client, Connector, Options, Standing};
+use breaker_tests::harness::{Agent, LONG_WINDOW, PATIENCE, Patience, counting_policy, eventually, flush, policy};
 
-/// The library's own 5 ms are about a machine that does something else than these tests; they are tried in one of them.
-const DEADLINE: Duration = Duration::from_secs(5);
-
-/// What a busy machine with two cores may add to a deadline.
-const SLACK: Duration = Duration::from_millis(500);
+use crate::clock::StoppedClock;
+use crate::scenarios::agent_loss;
 
 fn client(agent: &Agent) -> Client {
     // Without the agent's page, which `page` tries.
-    let options = Options { seed: 7, use_page: false, ..Options::with_deadline(DEADLINE) };
+    let options = Options { seed: 7, use_page: false, ..Options::with_deadline(PATIENCE) };
     Client::connect_with(Connector::path(&agent.socket()), &options)
 }
 
@@ -35,7 +30,7 @@ async fn call(client: &Client, ends: Result<u32, &'static str>) -> Result<u32, C
 
 #[tokio::test]
 async fn calls_are_counted_as_they_end_and_rejected_when_open() {
-    let agent = Agent::alone(&policy("failure_threshold: 3, recovery_timeout: 1m, timeout: 50ms"));
+    let agent = Agent::alone(&counting_policy("failure_threshold: 3, recovery_timeout: 1m, timeout: 50ms"));
     let client = client(&agent);
     assert_eq!(call(&client, Ok(42)).await, Ok(42));
     assert_eq!(call(&client, Err("connect")).await, Err(CallError::Failed("connect")));
@@ -64,7 +59,7 @@ async fn calls_are_counted_as_they_end_and_rejected_when_open() {
 
 #[tokio::test]
 async fn a_permit_dropped_or_lost_with_its_process_counts_nowhere() {
-    let agent = Agent::alone(&policy("failure_threshold: 1"));
+    let agent = Agent::alone(&counting_policy("failure_threshold: 1"));
     let client = client(&agent);
     let permit = client.acquire("demo").await.expect("allowed");
     assert_eq!(permit.standing(), &Standing::Allowed);
@@ -88,71 +83,22 @@ async fn a_permit_dropped_or_lost_with_its_process_counts_nowhere() {
     assert_eq!(agent.counter("permits_out"), 0);
 }
 
-/// The agent is killed in the middle of calls and comes back; the application sees neither an error nor a delay.
-#[tokio::main(flavor = "current_thread")]
-async fn an_agent_killed_and_back_again_costs_no_call() -> [Timing; 1] {
-    let mut agent = Agent::alone("");
-    let client = client(&agent);
-    for _ in 0..20 {
-        assert_eq!(call(&client, Ok(1)).await, Ok(1));
-    }
-    assert_eq!(client.counters().unguarded, 0);
-    let held = client.acquire("demo").await.expect("allowed");
-    agent.kill();
-    let mut slowest = Duration::ZERO;
-    for _ in 0..200 {
-        let began = Instant::now();
-        assert_eq!(call(&client, Ok(1)).await, Ok(1), "a call needs no agent");
-        slowest = slowest.max(began.elapsed());
-    }
-    let counters = client.counters();
-    assert_eq!((counters.granted, counters.unguarded), (21, 200), "{counters:?}");
-    assert!(counters.connects_failed < 50, "not every call tries to connect: {counters:?}");
-    held.success();
-    let unguarded = client.acquire("demo").await.expect("fails open");
-    assert!(matches!(unguarded.standing(), Standing::Unguarded(AskError::NoAgent(_))), "{unguarded:?}");
-
-    agent.start_again();
-    eventually("calls to be guarded again", || async {
-        assert_eq!(call(&client, Ok(1)).await, Ok(1));
-        (client.counters().granted > 21).then_some(())
-    })
-    .await;
-    assert!(client.counters().reports_lost >= 1, "what was known of the old life is lost, and counted");
-    [Timing { step: "the slowest call without an agent", took: slowest, limit: SLACK }]
+#[test]
+fn an_agent_killed_and_back_again_costs_no_call() {
+    agent_loss::an_agent_killed_and_back_again_costs_no_call();
 }
 
-#[tokio::main(flavor = "current_thread")]
-async fn an_agent_that_does_not_answer_costs_the_deadline_and_no_more() -> Vec<Timing> {
-    let agent = Agent::alone("");
-    let client = client(&agent);
-    assert_eq!(call(&client, Ok(1)).await, Ok(1));
-    agent.signal(Signal::STOP);
-    let mut timings = Vec::new();
-    for deadline in [Duration::from_millis(5), Duration::from_millis(100)] {
-        let options = AcquireOptions { deadline: Some(deadline), ..AcquireOptions::default() };
-        let began = Instant::now();
-        let permit = client.acquire_with("demo", options).await.expect("fails open");
-        let took = began.elapsed();
-        assert!(took >= deadline, "{took:?} of {deadline:?}");
-        timings.push(Timing { step: "a call", took, limit: deadline + SLACK });
-        assert_eq!(permit.standing(), &Standing::Unguarded(AskError::Late(deadline)));
-    }
-    assert_eq!(client.counters().late, 2);
-    agent.signal(Signal::CONT);
-    eventually("calls to be guarded again", || async {
-        client.acquire("demo").await.is_ok_and(|permit| permit.standing() == &Standing::Allowed).then_some(())
-    })
-    .await;
-    eventually("late grants to be given back", || async { (agent.counter("permits_out") == 0).then_some(()) }).await;
-    timings
+#[test]
+fn an_agent_that_does_not_answer_costs_the_deadline_and_no_more() {
+    agent_loss::an_agent_that_does_not_answer_costs_the_deadline_and_no_more();
 }
 
 #[tokio::test]
 async fn a_blip_while_the_agent_is_away_does_not_trip_it_on_return() {
-    let mut agent = Agent::alone("");
+    let mut agent = Agent::alone(&policy(LONG_WINDOW));
     agent.kill();
-    let client = client(&agent);
+    // The client keeps outcomes only for some seconds.
+    let (_clock, client) = (StoppedClock::new(), client(&agent));
     for result in [vec![Err("connect"); 90], vec![Ok(1); 30]].concat() {
         assert_eq!(call(&client, result).await.is_ok(), result.is_ok());
     }
@@ -166,8 +112,8 @@ async fn a_blip_while_the_agent_is_away_does_not_trip_it_on_return() {
 
 #[tokio::test]
 async fn an_ignored_database_error_counts_only_if_it_is_listed() {
-    let agent = Agent::alone(&policy("exceptions: [sql_40001]"));
-    let client = Client::connect_with(Connector::path(&agent.socket()), &Options::with_deadline(DEADLINE));
+    let agent = Agent::alone(&counting_policy("exceptions: [sql_40001]"));
+    let client = Client::connect_with(Connector::path(&agent.socket()), &Options::with_deadline(PATIENCE));
     let fail = async |state| client.acquire("db").await.expect("closed").report(CallReport::of_sqlstate(state, ""));
     let patience = Patience::new("calls that the page decides");
     while client.counters().by_page < 20 {
@@ -181,7 +127,7 @@ async fn an_ignored_database_error_counts_only_if_it_is_listed() {
 
 #[tokio::test]
 async fn a_bad_classifier_affects_only_its_call() {
-    let agent = Agent::alone(&policy("max_concurrent: 1"));
+    let agent = Agent::alone(&counting_policy("max_concurrent: 1"));
     let client = client(&agent);
     let service = client.service("demo");
     let panicking =
@@ -216,5 +162,3 @@ async fn the_fake_rejects_the_names_that_the_agent_rejects() {
         assert_eq!((says_why, panics), (is_invalid, is_invalid), "{name:?}");
     }
 }
-
-timed!(an_agent_killed_and_back_again_costs_no_call, an_agent_that_does_not_answer_costs_the_deadline_and_no_more);

@@ -6,19 +6,11 @@ use std::net::{TcpListener, UdpSocket};
 use std::os::unix::fs::{FileTypeExt, MetadataExt, PermissionsExt};
 use std::os::unix::net::UnixStream;
 use std::process::Stdio;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicU32, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
-use breaker_client::wire::{Action, Request, Response};
-use breaker_tests::harness::{
-    Agent, Ended, Folder, Frames, PATIENCE, Plan, Timing, keyring, policy, require_root, wait_for,
-};
-use breaker_tests::timed;
-use rustix::process::{Pid, Signal, kill_process};
+use breaker_tests::harness::{Agent, Ended, Folder, Frames, PATIENCE, Plan, binaries, keyring, require_root, wait_for};
 
-/// A service manager's patience, and the promise made to it.
-const STOP_MAX: Duration = Duration::from_secs(5);
+use crate::scenarios::shutdown;
 
 #[test]
 fn a_second_agent_on_a_live_socket_is_refused_and_the_first_goes_on() {
@@ -104,6 +96,8 @@ fn the_owner_is_set_before_anyone_can_connect() {
 
 /// A thread connects as fast as it can: whatever it finds at its first success was there before anyone could connect.
 fn access_is_set_before_anyone_can_connect(owner: &str, expected: (u32, u32)) {
+    // The thread must not spin while the agent is being built.
+    binaries();
     for round in 0..20 {
         let plan = Plan::new("alone", &format!("socket: {{mode: \"0606\"{owner}}}")).flags(&["--gossip-listen", "off"]);
         let socket = plan.socket();
@@ -111,7 +105,7 @@ fn access_is_set_before_anyone_can_connect(owner: &str, expected: (u32, u32)) {
             let began = Instant::now();
             while UnixStream::connect(&socket).is_err() {
                 assert!(began.elapsed() < PATIENCE, "nobody listens");
-                std::hint::spin_loop();
+                std::thread::yield_now();
             }
             let found = fs::metadata(&socket).expect("it was just connected to");
             (found.permissions().mode() & 0o777, found.uid(), found.gid())
@@ -131,91 +125,20 @@ fn without_other_words_owner_and_group_may_connect() {
     assert_eq!(mode & 0o777, 0o660);
 }
 
-fn a_signal_ends_it_well_whoever_is_connected() -> [Timing; 2] {
-    [Signal::TERM, Signal::INT].map(|signal| {
-        let mut agent = Agent::alone("");
-        let idle: Vec<_> = (0..50).map(|_| agent.connect()).collect();
-        let mut watcher = agent.connect();
-        assert_eq!(watcher.ask(Request::Watch), Response::Watching);
-        let silent = UnixStream::connect(agent.socket()).expect("it listens");
-        let began = Instant::now();
-        agent.signal(signal);
-        let ended = agent.wait_end();
-        assert_eq!(ended.code(), Some(0), "{signal:?} after {:?}:\n{}", began.elapsed(), agent.log());
-        assert!(!agent.socket().exists(), "the socket is removed");
-        assert!(agent.log().contains("stopped"), "{}", agent.log());
-        drop((idle, watcher, silent));
-        Timing { step: "the shutdown", took: began.elapsed(), limit: STOP_MAX }
-    })
+#[test]
+fn a_signal_ends_it_well_whoever_is_connected() {
+    shutdown::a_signal_ends_it_well_whoever_is_connected();
 }
 
-/// Four clients ask as fast as they can when the signal comes. What is answered must be whole, right and in order, and
-/// the end must come between two answers; what was never read may stay unanswered.
-fn requests_in_flight_at_shutdown_get_complete_answers() -> [Timing; 1] {
-    let mut agent = Agent::alone(&policy("failure_threshold: off"));
-    let answered: Arc<[AtomicU32; 4]> = Arc::default();
-    let askers: Vec<_> = (0..4)
-        .map(|number| {
-            let (client, answered) = (agent.connect(), Arc::clone(&answered));
-            std::thread::spawn(move || ask_until_the_end(client, &answered[number]))
-        })
-        .collect();
-    wait_for("all to be answered", || {
-        answered.iter().all(|answered| answered.load(Ordering::SeqCst) > 1_000).then_some(())
-    });
-    let began = Instant::now();
-    agent.signal(Signal::TERM);
-    assert_eq!(agent.wait_end().code(), Some(0), "{}", agent.log());
-    let took = began.elapsed();
-    for asker in askers {
-        let end = asker.join().expect("every answer was right");
-        assert!(matches!(end, ErrorKind::UnexpectedEof | ErrorKind::ConnectionReset | ErrorKind::BrokenPipe), "{end}");
-    }
-    [Timing { step: "the shutdown", took, limit: Duration::from_secs(2) }]
+#[test]
+fn requests_in_flight_at_shutdown_get_complete_answers() {
+    shutdown::requests_in_flight_at_shutdown_get_complete_answers();
 }
 
-/// Asks in batches, each sent whole before its first answer is taken; what ended it.
-fn ask_until_the_end(mut client: Frames, answered: &AtomicU32) -> ErrorKind {
-    loop {
-        // What cannot be sent any more is no error: answers to what was sent before may still lie there.
-        for _ in 0..32 {
-            let _ = client.send(Request::Query { service: "demo".to_owned() });
-        }
-        for _ in 0..32 {
-            match client.receive() {
-                Err(end) => return end.kind(),
-                Ok(frame) => {
-                    assert_eq!(frame.id, answered.fetch_add(1, Ordering::SeqCst), "in order");
-                    assert!(matches!(frame.response, Response::Verdict(_)), "{frame:?}");
-                }
-            }
-        }
-    }
-}
-
-/// What reads the log stops reading it, or is gone, as a collector that hangs or a disk that is full.
-fn an_agent_whose_log_nobody_takes_goes_on_and_can_be_stopped() -> Vec<Timing> {
-    let mut timings = Vec::new();
-    for is_gone in [false, true] {
-        let plan = Plan::new("alone", "").flags(&["--gossip-listen", "off"]);
-        let mut agent = plan.command().stderr(Stdio::piped()).spawn().expect("breakerd starts");
-        wait_for("the agent to be ready", || UnixStream::connect(plan.socket()).ok());
-        if is_gone {
-            drop(agent.stderr.take());
-        }
-        let mut frames = Frames::connect(&plan.socket());
-        for action in [Action::ForceOpen, Action::Reset].into_iter().cycle().take(2_000) {
-            let operate = Request::Operate { service: "demo".into(), action, for_ms: None, reason: None };
-            assert!(!matches!(frames.ask(operate), Response::Failed(_)));
-        }
-        let pid = Pid::from_child(&agent);
-        kill_process(pid, Signal::TERM).expect("it runs");
-        let signalled = Instant::now();
-        let ended = wait_for("the end of the agent", || agent.try_wait().expect("it is our child"));
-        timings.push(Timing { step: "the shutdown", took: signalled.elapsed(), limit: STOP_MAX });
-        assert!(ended.success(), "{ended}");
-    }
-    timings
+#[test]
+#[ignore = "needs many seconds"]
+fn an_agent_whose_log_nobody_takes_goes_on_and_can_be_stopped() {
+    shutdown::an_agent_whose_log_nobody_takes_goes_on_and_can_be_stopped();
 }
 
 #[test]
@@ -233,7 +156,7 @@ fn every_flag_can_be_a_variable_and_the_flag_goes_first() {
     let config = folder.write("c.yaml", "node: {id: from-file}");
     let socket = folder.join("v.sock");
     let log = fs::File::create(folder.join("log")).expect("the directory is ours");
-    let mut command = std::process::Command::new(&breaker_tests::harness::binaries().breakerd);
+    let mut command = std::process::Command::new(&binaries().breakerd);
     command
         .env_clear()
         .env("BREAKERD_CONFIG", config)
@@ -255,6 +178,3 @@ fn every_flag_can_be_a_variable_and_the_flag_goes_first() {
     let fields = first["fields"].to_string();
     assert!(fields.contains("ready") && fields.contains("2 seeds") && fields.contains("v.sock"), "{fields}");
 }
-
-timed!(lengthy: an_agent_whose_log_nobody_takes_goes_on_and_can_be_stopped);
-timed!(a_signal_ends_it_well_whoever_is_connected, requests_in_flight_at_shutdown_get_complete_answers);

@@ -1,7 +1,8 @@
 //! One agent on one host, as its users meet it: the command line, the daemon's life, its configuration, replays, the
 //! client library, and more clients than it takes.
 //!
-//! Every test starts an agent of its own, in a directory of its own.
+//! Every test starts an agent of its own, in a directory of its own. An ignored test needs root, another program or many
+//! seconds.
 
 mod access_logs;
 mod advice;
@@ -10,11 +11,11 @@ mod balanced_client;
 mod blocking;
 mod busy;
 mod checks;
+mod clock;
 mod comparison;
 mod configuration;
 mod crowd;
 mod default_pool;
-mod demo;
 mod denials;
 mod earned_retries;
 mod errors;
@@ -51,3 +52,12 @@ mod waiting;
 mod walk;
 mod watching;
 mod wrapped;
+
+/// Shared with the measurements, which also assert their bounds on time.
+mod scenarios {
+    pub(crate) mod agent_loss;
+    pub(crate) mod bursts;
+    pub(crate) mod commands;
+    pub(crate) mod neighbours;
+    pub(crate) mod shutdown;
+}

@@ -4,7 +4,7 @@ use std::fs;
 use std::time::Duration;
 
 use breaker_client::wire::State;
-use breaker_tests::harness::{Agent, Plan, policy, wait_for};
+use breaker_tests::harness::{Agent, Plan, counting_policy, policy, wait_for};
 use rustix::process::Signal;
 
 fn restart(agent: &mut Agent) {
@@ -31,7 +31,7 @@ fn baseline_latency_is_explained_and_survives_a_restart() {
 
 #[test]
 fn a_restart_forgets_nothing() {
-    let mut agent = Agent::alone(&policy("failure_threshold: 5, recovery_timeout: 10m"));
+    let mut agent = Agent::alone(&counting_policy("failure_threshold: 5, recovery_timeout: 10m"));
     for _ in 0..5 {
         assert_eq!(agent.ctl(&["run", "dead", "--", "false"]).code, 1);
     }

@@ -1,10 +1,8 @@
 //! The metrics endpoint: its formats, what the alerts need from it, and its cost with many services.
 
-use std::time::{Duration, Instant};
+use breaker_tests::harness::Plan;
 
-use breaker_client::wire::{BatchEntry, CallReport, Request};
-use breaker_tests::harness::{HttpClient, Plan, Timing};
-use breaker_tests::timed;
+use crate::scenarios::neighbours;
 
 #[test]
 fn metrics_show_shadow_mode_and_unguarded_calls_in_both_formats() {
@@ -27,33 +25,8 @@ fn metrics_show_shadow_mode_and_unguarded_calls_in_both_formats() {
     }
 }
 
-/// Ten thousand services are read in a fraction of the time between two readings, and calls go on meanwhile.
-fn many_services_are_read_without_keeping_a_call_waiting() -> [Timing; 1] {
-    let flags = ["--gossip-listen", "off", "--http-listen", "127.0.0.1:0"];
-    let agent = Plan::new("web-07", "").flags(&flags).start();
-    let mut client = agent.connect();
-    for hundred in 0..100 {
-        let entry = |number| BatchEntry {
-            service: format!("team-{hundred}-service-{number}"),
-            call: CallReport::success(),
-            repeat: 1,
-        };
-        client.ask(Request::ReportBatch { entries: (0..99).map(entry).collect() });
-    }
-    let http = HttpClient::tcp(&agent.http());
-    let started = Instant::now();
-    let read = std::thread::spawn(move || http.get("/metrics").send().body);
-    let (mut slowest, mut asked) = (Duration::ZERO, 0);
-    while !read.is_finished() {
-        let began = Instant::now();
-        client.ask(Request::Query { service: "team-1-service-1".to_owned() });
-        slowest = slowest.max(began.elapsed());
-        asked += 1;
-    }
-    let (text, took) = (read.join().expect("the scrape succeeds"), started.elapsed());
-    assert_eq!(text.matches(r#"state="closed"} 1"#).count(), 9_900);
-    assert!(text.ends_with("# EOF\n") && asked > 20, "{asked} answers during the scrape");
-    [Timing { step: "the slowest call", took: slowest, limit: took / 5 }]
+#[test]
+#[ignore = "needs many seconds"]
+fn many_services_are_read_without_keeping_a_call_waiting() {
+    neighbours::many_services_are_read_without_keeping_a_call_waiting();
 }
-
-timed!(lengthy: many_services_are_read_without_keeping_a_call_waiting);

@@ -7,12 +7,12 @@ use breaker_client::layer::BreakerLayer;
 use breaker_client::middleware::BreakerMiddleware;
 use breaker_client::wire::{CallReport, State};
 use breaker_client::{Client, Connector, EnclosingGuards, Options, blocking};
-use breaker_tests::harness::{Agent, Cluster, eventually, flush, free_address, policy};
+use breaker_tests::harness::{Agent, Cluster, PATIENCE, eventually, flush, free_address, policy};
 use reqwest_retry::RetryTransientMiddleware;
 use reqwest_retry::policies::ExponentialBackoff;
 use tower::{Layer, Service, ServiceExt, service_fn};
 
-const OPTIONS: fn() -> Options = || Options::with_deadline(Duration::from_secs(5));
+const OPTIONS: fn() -> Options = || Options::with_deadline(PATIENCE);
 
 /// Counts everything, and never trips.
 const COUNTING: &str = "failure_threshold: 1000, sliding_window: {size: 10m, minimum_throughput: 1000}";
@@ -282,7 +282,7 @@ fn blocking_calls_nest() {
         std::thread::scope(|threads| threads.spawn(inner).join().expect("no panic"))
     };
     service.call(in_a_thread, classify).expect_err("it fails");
-    client.flush_timeout(breaker_tests::harness::PATIENCE).unwrap();
+    client.flush_timeout(PATIENCE).unwrap();
     let window = agent.service("payments").window;
     assert_eq!((window.total, window.failed), (4, 2));
 }
@@ -315,13 +315,13 @@ async fn recovers(agents: &[Agent]) {
 const RECOVERING: &str = "recovery_timeout: 200ms, ramp: off";
 
 #[tokio::test]
-#[ignore = "needs much computation"]
-async fn lengthy_nested_calls_recover_on_one_host() {
+#[ignore = "needs many seconds"]
+async fn nested_calls_recover_on_one_host() {
     recovers(&[Agent::alone(&policy(&format!("{RECOVERING}, success_threshold: 1")))]).await;
 }
 
 #[tokio::test]
-#[ignore = "needs much computation"]
-async fn lengthy_nested_calls_recover_in_a_cluster() {
+#[ignore = "needs many seconds"]
+async fn nested_calls_recover_in_a_cluster() {
     recovers(&Cluster::start(2, &policy(RECOVERING)).agents).await;
 }

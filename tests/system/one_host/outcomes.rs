@@ -4,6 +4,7 @@ use std::convert::Infallible;
 use std::future::poll_fn;
 use std::pin::Pin;
 use std::task::{Context, Poll};
+use std::time::{Duration, Instant};
 
 use axum::body::Bytes;
 use axum::http::{HeaderMap, HeaderValue, Request, Response, StatusCode};
@@ -153,13 +154,16 @@ async fn a_stream_is_a_success_while_it_is_open() {
             assert_eq!((service, report.outcome), (host, Outcome::Success), "{case}");
         }
     }
+    let began = Instant::now();
     let mut grpc = call(&ledger, "grpc", 200, "application/grpc").await;
     let reader = tokio::spawn(async move {
         while poll_fn(|context| Pin::new(&mut grpc).poll_frame(context).map(|frame| frame.is_some())).await {}
     });
     let (service, report) = ledger.next_call();
     assert_eq!((service.as_str(), report.outcome), ("grpc", Outcome::Success), "the ordinary body is still being read");
-    assert!(report.duration_us.is_some_and(|us| us < 1_000_000), "its latency ends with the headers: {report:?}");
+    // It counts as established after a second.
+    let latency = Duration::from_micros(report.duration_us.expect("it is timed"));
+    assert!(latency + Duration::from_millis(900) < began.elapsed(), "its latency ends with the headers: {report:?}");
     reader.abort();
 }
 

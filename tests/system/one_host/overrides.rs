@@ -4,7 +4,7 @@ use std::io::{Read, Write};
 use std::os::unix::net::UnixStream;
 
 use breaker_client::wire::State;
-use breaker_tests::harness::{Agent, policy, wait_for};
+use breaker_tests::harness::{Agent, counting_policy, policy};
 
 #[test]
 fn json_command_is_applied_only_if_all_its_fields_are_known() {
@@ -24,12 +24,12 @@ fn json_command_is_applied_only_if_all_its_fields_are_known() {
 #[test]
 fn forced_open_rejects_says_why_and_ends_in_half_open() {
     let agent = Agent::alone(&policy("recovery_timeout: 1m"));
-    agent.ctl(&["force-open", "demo", "--for", "5s", "--reason", "deploy of shop"]).well();
+    agent.ctl(&["force-open", "demo", "--for", "1h", "--reason", "deploy of shop"]).well();
     let held = agent.service("demo");
     let operator = held.operator.expect("an operator did it");
     assert_eq!((held.state, operator.reason.as_deref()), (State::ForcedOpen, Some("deploy of shop")));
     assert_eq!(operator.uid, rustix::process::geteuid().as_raw());
-    assert!(operator.ends_in_ms.is_some_and(|ms| (1..=5_000).contains(&ms)), "{operator:?}");
+    assert!(operator.ends_in_ms.is_some_and(|ms| (3_000_000..=3_600_000).contains(&ms)), "{operator:?}");
     let rejected = agent.ctl(&["check", "demo"]);
     assert_eq!(rejected.code, 10);
     let why = format!("set by an operator (uid {}: deploy of shop)", operator.uid);
@@ -37,7 +37,7 @@ fn forced_open_rejects_says_why_and_ends_in_half_open() {
     assert_eq!(agent.ctl(&["run", "demo", "--", "true"]).code, 75);
     assert!(agent.ctl(&["status", "demo"]).well().out.contains("deploy of shop"));
 
-    wait_for("the end of the hold", || (agent.service("demo").state == State::HalfOpen).then_some(()));
+    agent.end_open("demo");
     for _ in 0..3 {
         assert_eq!(agent.ctl(&["run", "demo", "--", "true"]).code, 0);
     }
@@ -80,7 +80,7 @@ fn a_disabled_path_lets_all_through_though_its_parent_is_open() {
 
 #[test]
 fn metrics_only_records_and_never_rejects() {
-    let agent = Agent::alone(&policy("failure_threshold: 2"));
+    let agent = Agent::alone(&counting_policy("failure_threshold: 2"));
     agent.ctl(&["metrics-only", "demo", "--for", "1h"]).well();
     for _ in 0..5 {
         assert_eq!(agent.ctl(&["run", "demo", "--", "false"]).code, 1);

@@ -1,37 +1,16 @@
 //! Calls decided by the agent's page: the same breaker, without asking it.
 
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use breaker_client::wire::{Evidence, Outcome, State};
-use breaker_client::{Client, Connector, Counters, Options, Service, Standing};
-use breaker_tests::harness::{Agent, Timing, eventually, flush, policy, wait_for};
-use breaker_tests::timed;
-use rustix::process::Signal;
+use breaker_client::{Client, Connector, Options, Standing};
+use breaker_tests::harness::{Agent, LONG_WINDOW, PATIENCE, eventually, flush, policy, wait_for};
 use tokio::runtime::Builder;
 
-/// What a busy machine with two cores may add to a deadline.
-const SLACK: Duration = Duration::from_millis(500);
-
-/// Far longer than an agent needs, so that on a busy machine nothing goes unguarded.
-const DEADLINE: Duration = Duration::from_secs(5);
-
-/// For tests that count all their calls. On a busy machine, the first ones would leave the default window of 10 s.
-const LONG_WINDOW: &str = "sliding_window: {size: 10m}";
+use crate::scenarios::agent_loss::{self, by_page};
 
 fn client(agent: &Agent) -> Client {
-    Client::connect_with(Connector::path(&agent.socket()), &Options::with_deadline(DEADLINE))
-}
-
-/// Calls until the agent need not be asked any more. How many calls that took.
-async fn by_page(client: &Client, service: &Service) -> u64 {
-    let before = client.counters();
-    eventually("calls to go by the page", || async {
-        service.acquire().await.expect("allowed").success();
-        (client.counters().by_page > before.by_page).then_some(())
-    })
-    .await;
-    client.counters().granted - before.granted
+    Client::connect_with(Connector::path(&agent.socket()), &Options::with_deadline(PATIENCE))
 }
 
 #[tokio::test]
@@ -107,7 +86,7 @@ fn outcomes_reported_before_the_runtime_ends_are_delivered() {
 
 #[tokio::test]
 async fn failures_open_it_for_every_client_of_the_host_at_once() {
-    let agent = Agent::alone(&policy("failure_threshold: 3, recovery_timeout: 1m"));
+    let agent = Agent::alone(&policy("failure_threshold: 3, recovery_timeout: 1h"));
     let (failing, other) = (client(&agent), client(&agent));
     let (service, watched) = (failing.service("payments"), other.service("payments"));
     by_page(&failing, &service).await;
@@ -118,7 +97,7 @@ async fn failures_open_it_for_every_client_of_the_host_at_once() {
     let rejected = eventually("the other to be rejected", || async { watched.acquire().await.err() }).await;
     assert_eq!((rejected.state(), rejected.evidence(), rejected.rejection()), (State::Open, Evidence::Own, None));
     let wait = rejected.retry_after().expect("a matter of time");
-    assert!(wait > Duration::from_secs(25) && wait <= Duration::from_secs(60), "{wait:?}");
+    assert!(wait > Duration::from_mins(50) && wait <= Duration::from_hours(1), "{wait:?}");
     // The page has no room for a reason, so the client has asked once.
     eventually("the reason", || async {
         let rejected = watched.acquire().await.expect_err("it is open");
@@ -146,12 +125,12 @@ async fn an_operator_is_obeyed_by_those_who_do_not_ask() {
 
 /// Successes and failures in any order, each heard before the next, end in the same states with and without the page.
 #[tokio::test]
-#[ignore = "needs much computation"]
-async fn lengthy_the_page_decides_as_the_agent_does() {
+#[ignore = "needs many seconds"]
+async fn the_page_decides_as_the_agent_does() {
     let keys = "failure_threshold: 4, recovery_timeout: 1h, sliding_window: {type: count, size: 20, \
                 minimum_throughput: 5}, failure_criteria: {error_rate: 60%}";
     let agent = Agent::alone(&policy(keys));
-    let asking = Options { use_page: false, ..Options::with_deadline(DEADLINE) };
+    let asking = Options { use_page: false, ..Options::with_deadline(PATIENCE) };
     let clients = [client(&agent), Client::connect_with(Connector::path(&agent.socket()), &asking)];
     for seed in 0..12_u64 {
         let mut states = Vec::new();
@@ -189,71 +168,14 @@ async fn lengthy_the_page_decides_as_the_agent_does() {
     }
 }
 
-/// Threads call without a pause while the agent is killed and comes back.
-#[tokio::main(flavor = "multi_thread", worker_threads = 3)]
-async fn an_agent_killed_in_the_middle_of_a_million_calls_costs_none_of_them() -> Vec<Timing> {
-    let mut agent = Agent::alone("");
-    let deadline = Duration::from_millis(100);
-    let client = Client::connect_with(Connector::path(&agent.socket()), &Options::with_deadline(deadline));
-    by_page(&client, &client.service("payments")).await;
-    let stop = std::sync::Arc::new(AtomicBool::new(false));
-    let callers: Vec<_> = (0..2)
-        .map(|_| {
-            let (service, stop) = (client.service("payments"), stop.clone());
-            tokio::spawn(async move {
-                let (mut calls, mut slowest) = (0_u64, Duration::ZERO);
-                while !stop.load(Ordering::Relaxed) || calls < 500_000 {
-                    let asked = Instant::now();
-                    service.acquire().await.expect("no call is rejected").success();
-                    slowest = slowest.max(asked.elapsed());
-                    calls += 1;
-                    if calls.is_multiple_of(1_024) {
-                        tokio::task::yield_now().await;
-                    }
-                }
-                (calls, slowest)
-            })
-        })
-        .collect();
-    // It stands still for a moment first, so that there are calls of which it has not heard.
-    agent.signal(Signal::STOP);
-    let stopped = client.counters().by_page;
-    eventually("calls meanwhile", || async { (client.counters().by_page > stopped + 1_000).then_some(()) }).await;
-    agent.kill();
-    eventually("calls without a word", || async { (client.counters().unguarded > 0).then_some(()) }).await;
-    let unheard = |counters: Counters| counters.reports_lost + counters.reports_failed;
-    eventually("what was not heard to be said", || async { (unheard(client.counters()) > 0).then_some(()) }).await;
-    agent.start_again();
-    let before = client.counters().by_page;
-    eventually("calls by the new page", || async { (client.counters().by_page > before + 1_000).then_some(()) }).await;
-    stop.store(true, Ordering::Relaxed);
-    let mut timings = Vec::new();
-    for caller in callers {
-        let (calls, slowest) = caller.await.expect("no caller dies");
-        assert!(calls >= 500_000, "{calls} calls");
-        timings.push(Timing { step: "the slowest call", took: slowest, limit: deadline + SLACK });
-    }
-    timings
+#[test]
+fn an_agent_killed_in_the_middle_of_a_million_calls_costs_none_of_them() {
+    agent_loss::an_agent_killed_in_the_middle_of_a_million_calls_costs_none_of_them();
 }
 
-#[tokio::main(flavor = "current_thread")]
-async fn calls_become_unguarded_while_the_agent_is_stopped() -> [Timing; 1] {
-    let agent = Agent::alone("");
-    let options = Options::with_deadline(Duration::from_millis(50));
-    let client = Client::connect_with(Connector::path(&agent.socket()), &options);
-    let service = client.service("payments");
-    by_page(&client, &service).await;
-    agent.signal(Signal::STOP);
-    let began = Instant::now();
-    eventually("the agent to be missed", || async {
-        let permit = service.acquire().await.expect("calls go on");
-        matches!(permit.standing(), Standing::Unguarded(_)).then_some(())
-    })
-    .await;
-    let took = began.elapsed();
-    agent.signal(Signal::CONT);
-    by_page(&client, &service).await;
-    [Timing { step: "the detection", took, limit: Duration::from_secs(4) }]
+#[test]
+fn calls_become_unguarded_while_the_agent_is_stopped() {
+    agent_loss::calls_become_unguarded_while_the_agent_is_stopped();
 }
 
 /// Where a policy judges by how long calls take, they are timed, by the library or by who makes them.
@@ -264,6 +186,8 @@ async fn slow_calls_are_told_from_fast_ones() {
     let client = client(&agent);
     let service = client.service("payments");
     let first = by_page(&client, &service).await;
+    flush(&client).await;
+    let slow_before = agent.service("payments").window.slow;
     for (calls, took) in [(7, 50), (5, 150)] {
         for _ in 0..calls {
             service.acquire().await.expect("allowed").success_after(Duration::from_millis(took));
@@ -271,15 +195,12 @@ async fn slow_calls_are_told_from_fast_ones() {
     }
     let permit = service.acquire().await.expect("allowed");
     assert_eq!(permit.slow_after(), Some(Duration::from_millis(100)));
-    let began = Instant::now();
-    while began.elapsed() < Duration::from_millis(110) {
-        std::hint::spin_loop();
-    }
+    std::thread::sleep(Duration::from_millis(110));
     permit.success();
     let calls = first + 13;
     eventually("all outcomes", || async { (agent.service("payments").window.total == calls).then_some(()) }).await;
     let window = agent.service("payments").window;
-    assert_eq!(window.slow, 6, "{window:?}");
+    assert_eq!(window.slow, slow_before + 6, "{window:?}");
 }
 
 /// However they end, and also while nobody begins another.
@@ -314,7 +235,7 @@ async fn calls_that_have_not_ended_are_known_to_the_agent() {
 
 #[tokio::test]
 async fn dropped_ignored_and_cancelled_calls_do_not_reach_the_window() {
-    let agent = Agent::alone("");
+    let agent = Agent::alone(&policy(LONG_WINDOW));
     let client = client(&agent);
     let service = client.service("payments");
     let first = by_page(&client, &service).await;
@@ -370,7 +291,7 @@ async fn an_odd_word_is_made_to_fit() {
 /// Every fifth call fails, with thousands of calls between two reports.
 #[tokio::test]
 async fn failures_between_successes_are_no_row_of_failures() {
-    let agent = Agent::alone("");
+    let agent = Agent::alone(&policy(LONG_WINDOW));
     let client = client(&agent);
     let service = client.service("payments");
     let first = by_page(&client, &service).await;
@@ -407,8 +328,3 @@ fn a_page_that_nobody_watches_does_not_decide() {
     let permit = other.block_on(client.acquire("payments")).expect("there is no agent");
     assert!(matches!(permit.standing(), Standing::Unguarded(_)), "{permit:?}");
 }
-
-timed!(
-    an_agent_killed_in_the_middle_of_a_million_calls_costs_none_of_them,
-    calls_become_unguarded_while_the_agent_is_stopped
-);

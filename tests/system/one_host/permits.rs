@@ -4,8 +4,9 @@ use std::process::Stdio;
 use std::time::{Duration, Instant};
 
 use breaker_client::wire::State;
-use breaker_tests::harness::{Agent, Timing, policy, wait_for};
-use breaker_tests::timed;
+use breaker_tests::harness::{Agent, LONG_WINDOW, counting_policy, policy, wait_for};
+
+use crate::scenarios::commands;
 
 fn check(agent: &Agent) -> String {
     let document = agent.ctl(&["--format", "json", "check", "demo"]).well().json();
@@ -14,7 +15,7 @@ fn check(agent: &Agent) -> String {
 
 #[test]
 fn a_permit_outlives_its_connection_and_is_used_once() {
-    let agent = Agent::alone(&policy("failure_threshold: off"));
+    let agent = Agent::alone(&counting_policy("failure_threshold: off"));
     let text = agent.ctl(&["check", "demo"]).well().out;
     assert!(text.starts_with("allowed, permit ") && text.contains("breakerctl report demo OUTCOME --permit"), "{text}");
     let permit = check(&agent);
@@ -27,29 +28,15 @@ fn a_permit_outlives_its_connection_and_is_used_once() {
     assert_eq!((window.total, window.failed), (1, 1), "{window:?}");
 }
 
-/// Killed, not ended: nothing of it is left that could say good-bye.
-fn killed_client_releases_its_permit() -> [Timing; 1] {
-    let agent = Agent::alone(&policy("max_concurrent: 1, half_open: {permit_lease: 1h}"));
-    let mut holds = agent.ctl_command(&["run", "reports", "--", "cat"]);
-    // The call lasts for as long as we keep the other end.
-    let mut holds = holds.stdin(Stdio::piped()).stdout(Stdio::null()).spawn().expect("it starts");
-    let input = holds.stdin.take();
-    wait_for("the call", || (agent.service("reports").in_flight == 1).then_some(()));
-    assert_eq!(agent.ctl(&["run", "reports", "--", "true"]).code, 75, "there is one slot");
-    holds.kill().expect("it runs");
-    let killed = Instant::now();
-    wait_for("the slot", || (agent.service("reports").in_flight == 0).then_some(()));
-    let took = killed.elapsed();
-    agent.ctl(&["run", "reports", "--", "true"]).well();
-    holds.wait().expect("it was ours");
-    drop(input);
-    [Timing { step: "the release", took, limit: Duration::from_secs(1) }]
+#[test]
+fn killed_client_releases_its_permit() {
+    commands::killed_client_releases_its_permit();
 }
 
 /// The service never answered anybody, and this caller has waited long enough to say so.
 #[test]
 fn client_killed_during_a_long_call_counts_as_a_timeout() {
-    let agent = Agent::alone("{}");
+    let agent = Agent::alone(&policy(LONG_WINDOW));
     let mut hangs = agent.ctl_command(&["run", "reports", "--", "cat"]);
     let mut hangs = hangs.stdin(Stdio::piped()).stdout(Stdio::null()).spawn().expect("it starts");
     let input = hangs.stdin.take();
@@ -104,9 +91,9 @@ fn expired_lease_in_closed_counts_nothing_and_invalidates_its_permit() {
 
 #[test]
 fn a_lease_that_runs_out_in_half_open_is_a_failed_probe() {
-    let agent = Agent::alone(&policy("failure_threshold: 1, recovery_timeout: 3s, half_open: {permit_lease: 300ms}"));
+    let agent = Agent::alone(&policy("failure_threshold: 1, recovery_timeout: 10m, half_open: {permit_lease: 300ms}"));
     assert_eq!(agent.ctl(&["run", "demo", "--", "false"]).code, 1);
-    wait_for("the probes", || (agent.service("demo").state == State::HalfOpen).then_some(()));
+    agent.end_open("demo");
     check(&agent);
     let reopened = wait_for("the end of the lease", || {
         let service = agent.service("demo");
@@ -126,5 +113,3 @@ fn a_report_from_an_earlier_state_is_dropped() {
     assert!(late.out.starts_with("not counted"), "{late:?}");
     assert_eq!(agent.service("demo").state, State::Closed, "late bad news opens nothing");
 }
-
-timed!(killed_client_releases_its_permit);

@@ -10,7 +10,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use breaker_agent::storage::peers::SavedPeers;
 use breaker_client::wire::{CallReport, State};
-use breaker_tests::harness::{Agent, Plan, member};
+use breaker_tests::harness::{Agent, Plan, binaries, member};
 use breaker_tests::tidy::root;
 use rustix::process::Signal;
 use serde_json::Value;
@@ -177,66 +177,68 @@ fn assert_kept(release: &Release) -> Agent {
 
 #[test]
 #[ignore = "needs faketime"]
-fn at_the_time_of_the_files_every_answer_is_that_of_acdfae3() {
+fn every_answer_at_its_time_is_that_of_acdfae3() {
     assert_same_answers(&ACDFAE3);
 }
 
 #[test]
 #[ignore = "needs faketime"]
-fn at_the_time_of_the_files_every_answer_is_that_of_bae63d9() {
+fn every_answer_at_its_time_is_that_of_bae63d9() {
     assert_same_answers(&BAE63D9);
 }
 
 #[test]
 #[ignore = "needs faketime"]
-fn at_the_time_of_the_files_every_answer_is_that_of_2753efd7() {
+fn every_answer_at_its_time_is_that_of_2753efd7() {
     assert_same_answers(&V0_1_1);
 }
 
 #[test]
 #[ignore = "needs faketime"]
-fn at_the_time_of_the_files_every_answer_is_that_of_0ac7a7f3() {
+fn every_answer_at_its_time_is_that_of_0ac7a7f3() {
     let agent = assert_same_answers(&V0_2_0);
     assert_same_answer(&agent, &V0_2_0, "explain ledger --at 2026-12-31T09:24:00.138Z");
 }
 
 #[test]
 #[ignore = "needs faketime"]
-fn at_the_time_of_the_files_every_answer_is_that_of_b1b8f11b() {
+fn every_answer_at_its_time_is_that_of_b1b8f11b() {
     let agent = assert_same_answers(&V0_2_1);
     assert_same_answer(&agent, &V0_2_1, "explain ledger --at 2027-01-01T09:24:40.363Z");
 }
 
 #[test]
 #[ignore = "needs faketime"]
-fn at_the_time_of_the_files_every_answer_is_that_of_89f9ba80() {
+fn every_answer_at_its_time_is_that_of_89f9ba80() {
     let agent = assert_same_answers(&V0_2_2);
     assert_same_answer(&agent, &V0_2_2, "explain ledger --at 2027-01-02T07:31:58.492Z");
 }
 
 #[test]
 #[ignore = "needs faketime"]
-fn at_the_time_of_the_files_every_answer_is_that_of_154ee41a() {
+fn every_answer_at_its_time_is_that_of_154ee41a() {
     let agent = assert_same_answers(&V0_2_3);
     assert_same_answer(&agent, &V0_2_3, "explain ledger --at 2027-01-04T03:53:01.990Z");
 }
 
 #[test]
 #[ignore = "needs faketime"]
-fn at_the_time_of_the_files_every_answer_is_that_of_6eb014f8() {
+fn every_answer_at_its_time_is_that_of_6eb014f8() {
     let agent = assert_same_answers(&V0_2_4);
     assert_same_answer(&agent, &V0_2_4, "explain ledger --at 2027-01-04T21:19:18.048Z");
 }
 
 #[test]
 #[ignore = "needs faketime"]
-fn at_the_time_of_the_files_every_answer_is_that_of_ee348bd3() {
+fn every_answer_at_its_time_is_that_of_ee348bd3() {
     let agent = assert_same_answers(&V0_2_5);
     assert_same_answer(&agent, &V0_2_5, "explain ledger --at 2027-01-08T16:00:50.832Z");
 }
 
 fn assert_same_answers(release: &Release) -> Agent {
     let age = |answer: Value| answer["incidents"][0]["incident"]["ago_ms"].as_u64().expect("it has an age");
+    // The agent's clock runs from here on, so it must be built by now.
+    binaries();
     let now = SystemTime::now().duration_since(UNIX_EPOCH).expect("it is after 1970").as_secs();
     let mut agent = release.plan().clock_offset(release.saved_at + 1 - i64::try_from(now).expect("it fits")).start();
     for _ in 0..2 {

@@ -5,7 +5,7 @@ use std::fs;
 use std::os::unix::fs::symlink;
 
 use breaker_client::wire::{CallReport, State};
-use breaker_tests::harness::{Agent, Ended, Folder, Plan, policy, wait_for};
+use breaker_tests::harness::{Agent, Ended, Folder, Plan, counting_policy, policy, wait_for};
 use rustix::process::Signal;
 
 fn write(agent: &Agent, config: &str) {
@@ -14,13 +14,13 @@ fn write(agent: &Agent, config: &str) {
 
 #[test]
 fn a_new_limit_holds_at_once_and_counts_what_was_before() {
-    let agent = Agent::alone(&policy("failure_threshold: 5, recovery_timeout: 10m"));
+    let agent = Agent::alone(&counting_policy("failure_threshold: 5, recovery_timeout: 10m"));
     for _ in 0..3 {
         assert_eq!(agent.ctl(&["run", "pay", "--", "false"]).code, 1);
     }
     assert_eq!(agent.ctl(&["run", "open", "--", "sh", "-c", "exit 3"]).code, 3);
     agent.ctl(&["force-open", "held"]).well();
-    write(&agent, &format!("{}\nnode: {{zone: eu-1}}", policy("failure_threshold: 4, recovery_timeout: 10m")));
+    write(&agent, &format!("{}\nnode: {{zone: eu-1}}", counting_policy("failure_threshold: 4, recovery_timeout: 10m")));
     let said = agent.ctl(&["reload"]).well().out;
     assert_eq!(
         said,
@@ -98,7 +98,7 @@ fn a_tolerant_agent_keeps_its_policy_without_the_files_that_it_names() {
     let missing = files.join("missing/file").display().to_string();
     let config = format!(
         "{}\ngossip: {{keyring: {missing}}}\nhttp: {{token_file: {missing}}}\nproxies: {{nginx: {{log: {missing}}}}}",
-        policy("failure_threshold: 1")
+        policy("failure_threshold: 1, recovery_timeout: 10m")
     );
     let agent = Plan::new("a", &config).flags(&["--tolerate-invalid-config"]).start();
     let causes = ["http.token_file", "keyring", "proxies.nginx.log"];

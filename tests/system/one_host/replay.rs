@@ -177,7 +177,7 @@ fn recorded_calls_bring_a_warning_that_names_the_first_cause() {
 
 #[test]
 #[ignore = "needs many seconds"]
-fn lengthy_an_access_log_shows_which_policy_would_have_served_best() {
+fn an_access_log_shows_which_policy_would_have_served_best() {
     let folder = Folder::new();
     let line = |call: u32| {
         let (minute, second, status) =

@@ -28,7 +28,7 @@ const FEW: &str = "success_threshold: 3";
 
 /// The agent dates a success by the age that a later acquire states, so that message's delay makes it seem more recent. A
 /// failure that must count as later has to follow by more than this.
-const MESSAGE_DELAY_MAX: Duration = Duration::from_secs(1);
+const MESSAGE_DELAY_MAX: Duration = Duration::from_secs(5);
 
 fn connect(agent: &Agent) -> Client {
     Client::connect_with(Connector::path(&agent.socket()), &Options::with_deadline(PATIENCE))

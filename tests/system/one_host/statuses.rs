@@ -5,12 +5,12 @@ use std::future::ready;
 use axum::http::{HeaderMap, StatusCode};
 use breaker_client::classify::{grpc_answer, http_answer};
 use breaker_client::{CallReport, Client, Connector, Options, Outcome};
-use breaker_tests::harness::{Agent, PATIENCE, flush, policy};
+use breaker_tests::harness::{Agent, PATIENCE, counting_policy, flush};
 
 #[tokio::test]
 async fn only_a_listed_status_counts_and_nested_guards_count_it_once() {
     let keys = "exceptions: [http_402, grpc_9], failure_threshold: off, failure_criteria: {error_rate: off}";
-    let agent = Agent::alone(&policy(keys));
+    let agent = Agent::alone(&counting_policy(keys));
     let client = Client::connect_with(Connector::path(&agent.socket()), &Options::with_deadline(PATIENCE));
     for (name, report, counted) in [
         ("unpaid", http_answer(StatusCode::PAYMENT_REQUIRED, &HeaderMap::new()), 15),

@@ -1,10 +1,9 @@
 //! Every verb of the command line: its exit status, its text, its JSON.
 
-use std::time::{Duration, Instant};
-
-use breaker_tests::harness::{Agent, Ended, Plan, Timing, policy, wait_for};
-use breaker_tests::timed;
+use breaker_tests::harness::{Agent, Ended, Plan, counting_policy, policy, wait_for};
 use serde_json::Value;
+
+use crate::scenarios::commands;
 
 #[test]
 fn every_verb_answers_with_one_json_document() {
@@ -59,7 +58,7 @@ fn run_leaves_standard_output_to_its_command_and_says_its_json_on_standard_error
 
 #[test]
 fn reports_count_as_what_they_say() {
-    let agent = Agent::alone(&policy("failure_threshold: off"));
+    let agent = Agent::alone(&counting_policy("failure_threshold: off"));
     let report = |words: &[&str]| {
         let ended = agent.ctl(&[&["--format", "json", "report", "demo"], words].concat()).well();
         ended.json()["counted"].as_u64().expect("a receipt counts")
@@ -76,8 +75,10 @@ fn reports_count_as_what_they_say() {
 
 #[test]
 fn exit_statuses_are_those_of_the_manual() {
-    let agent =
-        Agent::alone(&format!("unknown_services: refuse\nservices: {{known: {{{}}}}}", policy("failure_threshold: 2")));
+    let agent = Agent::alone(&format!(
+        "unknown_services: refuse\nservices: {{known: {{{}}}}}",
+        policy("failure_threshold: 2, recovery_timeout: 10m")
+    ));
     let expected: [(&[&str], i32); 12] = [
         (&["check", "known"], 0),
         (&["check", "unknown"], 11),
@@ -105,41 +106,14 @@ fn exit_statuses_are_those_of_the_manual() {
     assert_eq!(agent.ctl(&["run", "known", "--", "true"]).code, 75);
 }
 
-fn without_an_agent_run_warns_and_runs_and_everything_else_says_so() -> [Timing; 1] {
-    let mut agent = Agent::alone("");
-    agent.kill();
-    let began = Instant::now();
-    for words in [
-        &["status"][..],
-        &["check", "demo"],
-        &["report", "demo", "success"],
-        &["members"],
-        &["watch"],
-        &["reset", "demo"],
-    ] {
-        let ended = agent.ctl(words);
-        assert_eq!(ended.code, 12, "{words:?}: {ended:?}");
-        assert!(ended.err.contains("cannot reach the agent") && ended.err.contains("breakerd"), "{ended:?}");
-        let ended = agent.ctl(&[&["--format", "json"], words].concat());
-        assert_eq!((ended.code, ended.json()["exit"].as_i64()), (12, Some(12)), "{words:?}: {ended:?}");
-    }
-    let ended = agent.ctl(&["run", "demo", "--", "sh", "-c", "echo ran; exit 5"]);
-    assert_eq!((ended.code, ended.out.as_str()), (5, "ran\n"), "{ended:?}");
-    assert!(ended.err.contains("warning") && ended.err.contains("unguarded"), "{ended:?}");
-    // A dead socket is detected without waiting for the deadline.
-    [Timing { step: "all commands", took: began.elapsed(), limit: Duration::from_secs(10) }]
+#[test]
+fn without_an_agent_run_warns_and_runs_and_everything_else_says_so() {
+    commands::without_an_agent_run_warns_and_runs_and_everything_else_says_so();
 }
 
-fn a_stopped_agent_costs_the_command_line_its_deadline_and_no_more() -> [Timing; 1] {
-    let agent = Agent::alone("");
-    agent.signal(rustix::process::Signal::STOP);
-    let began = Instant::now();
-    let ended = agent.ctl(&["--deadline", "200ms", "run", "demo", "--", "echo", "ran"]);
-    let took = began.elapsed();
-    agent.signal(rustix::process::Signal::CONT);
-    assert_eq!((ended.code, ended.out.as_str()), (0, "ran\n"), "{ended:?}");
-    assert!(ended.err.contains("did not respond within 200ms"), "{ended:?}");
-    [Timing { step: "the command", took, limit: Duration::from_secs(5) }]
+#[test]
+fn a_stopped_agent_costs_the_command_line_its_deadline_and_no_more() {
+    commands::a_stopped_agent_costs_the_command_line_its_deadline_and_no_more();
 }
 
 #[test]
@@ -254,18 +228,20 @@ fn a_deploy_is_told_and_ends() {
 
 #[test]
 fn every_command_prints_the_same_verdict() {
-    let agent = Agent::alone(&policy("recovery_timeout: 10m"));
+    let agent = Agent::alone(&counting_policy("recovery_timeout: 10m"));
     let failure = breaker_client::CallReport::failure("http_503");
-    agent.report(&["fine"], &breaker_client::CallReport::success(), 20);
-    agent.report(&["dead"], &failure, 10);
-    agent.report(&["rare"], &failure, 8);
+
     agent.ctl(&["force-open", "ads"]).well();
-    for (service, state, verdict) in [
-        ("fine", "closed", "healthy"),
-        ("dead", "open", "down"),
-        ("rare", "closed", "down"),
-        ("ads", "forced_open", "overridden"),
+    for (service, calls, state, verdict) in [
+        ("fine", Some((&breaker_client::CallReport::success(), 20)), "closed", "healthy"),
+        ("dead", Some((&failure, 10)), "open", "down"),
+        ("rare", Some((&failure, 8)), "closed", "down"),
+        ("ads", None, "forced_open", "overridden"),
     ] {
+        // A verdict rests on recent calls.
+        if let Some((call, repeat)) = calls {
+            agent.report(&[service], call, repeat);
+        }
         wait_for(verdict, || (agent.service_view(service).summary.verdict.as_str() == verdict).then_some(()));
         for command in
             [&["status"][..], &["status", service], &["explain", service], &["status", "--cluster"], &["top"]]
@@ -280,8 +256,3 @@ fn every_command_prints_the_same_verdict() {
         assert_eq!([&document["state"], &document["health"]["verdict"]], [state, verdict]);
     }
 }
-
-timed!(
-    without_an_agent_run_warns_and_runs_and_everything_else_says_so,
-    a_stopped_agent_costs_the_command_line_its_deadline_and_no_more
-);

@@ -1,17 +1,15 @@
 //! The manual's walk: a command that really fails opens its breaker, and one that succeeds closes it again.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use breaker_client::wire::State;
-use breaker_tests::harness::{Agent, Timing, Web, WebHealth, policy, wait_for};
-use breaker_tests::timed;
+use breaker_tests::harness::{Agent, policy};
 
-/// Long beside the few processes that are started while the breaker must be Open.
-const RECOVERY: Duration = Duration::from_secs(5);
+use crate::scenarios::commands;
 
 #[test]
 fn ten_failures_in_a_row_open_the_breaker_and_three_successes_close_it_again() {
-    let agent = Agent::alone(&policy("recovery_timeout: 5s, ramp: off"));
+    let agent = Agent::alone(&policy("recovery_timeout: 10m, ramp: off"));
     assert!(agent.ctl(&["status"]).well().out.contains("No service has been called"));
     for _ in 0..10 {
         assert_eq!(agent.ctl(&["run", "demo", "--", "false"]).code, 1, "the command's own status");
@@ -28,7 +26,7 @@ fn ten_failures_in_a_row_open_the_breaker_and_three_successes_close_it_again() {
     let shown = agent.ctl(&["status"]).well().out;
     assert!(shown.contains("demo") && shown.contains("open") && shown.contains("next probe in"), "{shown}");
 
-    wait_for("the probes", || (agent.service("demo").state == State::HalfOpen).then_some(()));
+    agent.end_open("demo");
     for _ in 0..3 {
         assert_eq!(agent.service("demo").state, State::HalfOpen);
         assert_eq!(agent.ctl(&["run", "demo", "--", "true"]).code, 0);
@@ -38,46 +36,23 @@ fn ten_failures_in_a_row_open_the_breaker_and_three_successes_close_it_again() {
     assert_eq!((closed.granted, closed.rejected), (13, 3), "{closed:?}");
 }
 
-fn real_service_gets_no_excess_calls_during_outage_and_recovery() -> [Timing; 1] {
-    let agent = Agent::alone(&policy("failure_threshold: 4, recovery_timeout: 5s, success_threshold: 2, ramp: off"));
-    let mut web = Web::start();
-    assert_eq!(agent.call("shop", &web).well().out, "well\n");
-
-    web.be(WebHealth::Failing);
-    for _ in 0..2 {
-        assert_eq!(agent.call("shop", &web).code, 22, "the status for a failed request");
-    }
-    web.stop();
-    for _ in 0..2 {
-        assert_eq!(agent.call("shop", &web).code, 7, "the status for a refused connection");
-    }
-    assert_eq!(web.requests(), 3);
-    let opened = agent.service("shop");
-    assert_eq!((opened.state, opened.window.failed), (State::Open, 4), "{opened:?}");
-
-    web.be(WebHealth::Well);
-    web.start_again();
-    assert_eq!(agent.call("shop", &web).code, 75, "the service is well, and nobody knows yet");
-    assert_eq!(web.requests(), 3, "a rejected call does not happen");
-    let returned = Instant::now();
-    wait_for("the end of Open", || (agent.call("shop", &web).code == 0).then_some(()));
-    let took = returned.elapsed();
-    assert_eq!(agent.call("shop", &web).well().out, "well\n");
-    assert_eq!(agent.service("shop").state, State::Closed);
-    assert_eq!(web.requests(), 5);
-    [Timing { step: "the first probe", took, limit: RECOVERY + Duration::from_secs(2) }]
+#[test]
+fn real_service_gets_no_excess_calls_during_outage_and_recovery() {
+    commands::real_service_gets_no_excess_calls_during_outage_and_recovery(Duration::from_mins(10), |agent| {
+        agent.end_open("shop")
+    });
 }
 
 #[test]
 fn one_failed_probe_opens_again_for_twice_as_long() {
-    let agent = Agent::alone(&policy("failure_threshold: 1, recovery_timeout: 2s"));
+    let agent = Agent::alone(&policy("failure_threshold: 1, recovery_timeout: 10m"));
     assert_eq!(agent.ctl(&["run", "demo", "--", "false"]).code, 1);
-    wait_for("the probes", || (agent.service("demo").state == State::HalfOpen).then_some(()));
+    agent.end_open("demo");
     assert_eq!(agent.ctl(&["run", "demo", "--", "false"]).code, 1);
     let opened = agent.service("demo");
     let left = opened.retry_after_ms.expect("it is Open") + opened.since_ms;
     assert_eq!(opened.state, State::Open);
-    assert!((3_999..=4_001).contains(&left), "{left} ms in all: {opened:?}");
+    assert!((1_199_999..=1_200_001).contains(&left), "{left} ms in all: {opened:?}");
     assert_eq!(opened.reason.expect("there is one").code, "probe_failed");
 }
 
@@ -92,5 +67,3 @@ fn a_path_counts_for_itself_and_for_what_is_above_it() {
     assert!(rejected.out.starts_with("rejected: parent shop is open"), "{rejected:?}");
     assert_eq!(agent.service("shop/10.0.0.5:80").state, State::Closed);
 }
-
-timed!(real_service_gets_no_excess_calls_during_outage_and_recovery);

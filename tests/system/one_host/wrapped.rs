@@ -10,12 +10,12 @@ use breaker_client::{
     AcquireOptions, CallError, Client, Connector, LocalBreaker, OnAgentLoss, Options, Reach, RetryPolicy, Service,
     Standing, blocking, deadline,
 };
-use breaker_tests::harness::{Agent, Patience, eventually, policy};
+use breaker_tests::harness::{Agent, PATIENCE, Patience, counting_policy, eventually, policy};
 
-const DEADLINE: Duration = Duration::from_secs(5);
+use crate::clock::StoppedClock;
 
 fn client(agent: &Agent) -> Client {
-    Client::connect_with(Connector::path(&agent.socket()), &Options::with_deadline(DEADLINE))
+    Client::connect_with(Connector::path(&agent.socket()), &Options::with_deadline(PATIENCE))
 }
 
 fn classify<T>(ended: &Result<T, &'static str>) -> CallReport {
@@ -48,7 +48,7 @@ async fn each_kind_of_fallback_answers_a_rejected_call() {
     open(&client, "prices").await;
 
     let never = |_: &Service| async { Err::<u32, _>("it is rejected") };
-    assert!(matches!(cached.call("eur", never, classify).await, Ok(Answer::Cached(42, age)) if age < DEADLINE));
+    assert!(matches!(cached.call("eur", never, classify).await, Ok(Answer::Cached(42, age)) if age < PATIENCE));
     assert!(matches!(cached.call("usd", never, classify).await, Err(CallError::Rejected(_))), "another question");
     assert_eq!(cached.count(FallbackKind::Cached), FallbackCount { tried: 2, succeeded: 1 });
 
@@ -114,13 +114,13 @@ async fn the_configuration_names_the_fallback_of_a_service() {
 
 #[tokio::test]
 async fn excess_call_is_rejected_by_bulkhead_or_host_limit_and_not_counted() {
-    let agent = Agent::alone(&policy("max_concurrent: 2"));
+    let agent = Agent::alone(&counting_policy("max_concurrent: 2"));
     let (one, other) = (client(&agent), client(&agent));
     let (mine, theirs) = (one.service("reports/daily"), other.service("reports/weekly"));
     let held = (mine.acquire().await.expect("the first"), theirs.acquire().await.expect("the second"));
     let rejected = mine.acquire().await.expect_err("the third on this host");
     assert!(rejected.is_saturated() && rejected.state() == State::Closed, "{rejected}");
-    let patient = AcquireOptions { wait: DEADLINE, ..AcquireOptions::default() };
+    let patient = AcquireOptions { wait: PATIENCE, ..AcquireOptions::default() };
     let (waits, ()) = tokio::join!(mine.acquire_with(patient), async {
         eventually("it to wait", || async { (agent.service("reports/daily").rejected > 2).then_some(()) }).await;
         held.1.success();
@@ -173,14 +173,16 @@ async fn service_waiting_for_a_dead_dependency_does_not_trip() {
     let agent = Agent::alone(&policy("failure_threshold: 3, timeout: 500ms, recovery_timeout: 1h"));
     let client = client(&agent);
     let (b, c) = (client.service("b"), client.service("c"));
+    let clock = StoppedClock::new();
     for _ in 0..3 {
         let serve = deadline::within(Duration::from_millis(500), async {
-            let dead = c.call(std::future::pending::<Result<u32, &str>>(), classify).await;
+            let dead = c.call(clock.hang::<Result<u32, &str>>(), classify).await;
             // It has time left to say so.
             Ok::<_, &str>(dead.is_err())
         });
         assert_eq!(b.call(serve, classify).await, Ok(true));
     }
+    drop(clock);
     eventually("C to open", || async { (agent.service("c").state == State::Open).then_some(()) }).await;
     assert_eq!((agent.service("b").state, agent.service("b").window.failed), (State::Closed, 0));
 }
@@ -189,7 +191,7 @@ async fn service_waiting_for_a_dead_dependency_does_not_trip() {
 fn threads_without_tokio_are_guarded_too() {
     let agent = Agent::alone(&policy("failure_threshold: 2, recovery_timeout: 1h"));
     let connector = Connector::path(&agent.socket());
-    let client = blocking::Client::connect_with(connector, &Options::with_deadline(DEADLINE)).expect("a thread");
+    let client = blocking::Client::connect_with(connector, &Options::with_deadline(PATIENCE)).expect("a thread");
     let service = client.service("payments");
     std::thread::scope(|threads| {
         for _ in 0..4 {
@@ -216,7 +218,7 @@ fn threads_without_tokio_are_guarded_too() {
 async fn without_an_agent_a_client_does_as_it_was_told() {
     let mut agent = Agent::alone(&policy("failure_threshold: 1, recovery_timeout: 1h"));
     let with = |on_agent_loss| {
-        let options = Options { on_agent_loss, ..Options::with_deadline(DEADLINE) };
+        let options = Options { on_agent_loss, ..Options::with_deadline(PATIENCE) };
         Client::connect_with(Connector::path(&agent.socket()), &options)
     };
     let (open_one, last, closed) =
@@ -243,19 +245,16 @@ async fn without_an_agent_a_client_does_as_it_was_told() {
 
 #[tokio::test]
 async fn a_caller_without_time_opens_nothing_for_the_others() {
-    let agent = Agent::alone(&policy("failure_threshold: 2, timeout: 1s"));
+    let agent = Agent::alone(&counting_policy("failure_threshold: 2, timeout: 1m"));
     let client = client(&agent);
     let service = client.service("payments");
     service.acquire().await.expect("allowed").success();
-    let slow = || async {
-        tokio::time::sleep(Duration::from_millis(200)).await;
-        Ok::<_, &str>(())
-    };
+    let slow = std::future::pending::<Result<(), &str>>;
     for time in [0, 0, 30, 30, 30, 30] {
         let ended = deadline::within(Duration::from_millis(time), service.call(slow(), classify)).await;
         assert!(matches!(ended, Err(CallError::Timeout(_))), "{ended:?}");
     }
-    assert_eq!(service.call(slow(), classify).await, Ok(()));
+    assert_eq!(service.call(async { Ok(()) }, classify).await, Ok(()));
     eventually("the outcomes", || async { (agent.service("payments").window.total == 2).then_some(()) }).await;
 }
 
@@ -268,7 +267,7 @@ async fn a_bad_answer_is_neither_kept_nor_left_at_that() {
         Ok(200) => CallReport::success(),
         Ok(_) | Err(_) => CallReport::failure("http_503"),
     };
-    let pages = client.service("pages").with_fallback().or_cached(DEADLINE, 10, (1_000, |_: &u16| 2));
+    let pages = client.service("pages").with_fallback().or_cached(PATIENCE, 10, (1_000, |_: &u16| 2));
     let answers = |status| move |_: &Service| async move { Ok::<_, &str>(status) };
     assert_eq!(pages.call("/", answers(503), by_status).await, Ok(Answer::Fresh(503)), "there is none better");
     assert_eq!(pages.call("/", answers(200), by_status).await, Ok(Answer::Fresh(200)));
@@ -339,8 +338,11 @@ async fn a_fan_out_shares_the_local_probe_although_the_dead_agents_page_says_ope
     let pay = client.service("pay");
     open(&client, "pay").await;
     agent.kill();
-    eventually("the local breaker", || async { pay.acquire().await.ok() }).await.failure("connect");
+    let permit = eventually("the local breaker", || async { pay.acquire().await.ok() }).await;
+    let clock = StoppedClock::new();
+    permit.failure("connect");
     assert_eq!(pay.state().await, Some(State::Open));
+    drop(clock);
     let work = async || {
         tokio::task::yield_now().await;
         Ok(())

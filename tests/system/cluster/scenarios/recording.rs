@@ -7,7 +7,7 @@ use std::time::Duration;
 use breaker_client::wire::{Presence, State};
 use breaker_tests::abuse::Picture;
 use breaker_tests::harness::{
-    Agent, Folder, INTERVAL, Plan, Relay, RelayedDatagram, free_address, keyring, policy, wait_for,
+    Agent, Folder, INTERVAL, Plan, Relay, RelayedDatagram, Timing, free_address, keyring, policy, wait_for,
 };
 
 /// The agents by their numbers at the relay.
@@ -51,8 +51,7 @@ fn say_all(agent: &Agent, relay: &Relay, datagrams: &[RelayedDatagram]) -> impl 
     move |name| grown(&after, name)
 }
 
-#[test]
-fn a_recording_said_again_does_nothing_whole_changed_or_to_the_next_life() {
+pub(crate) fn a_recording_said_again_does_nothing_whole_changed_or_to_the_next_life() -> [Timing; 1] {
     let folder = Folder::new();
     let ring = keyring(&folder, "ring");
     let relay = Relay::between(2);
@@ -70,7 +69,7 @@ fn a_recording_said_again_does_nothing_whole_changed_or_to_the_next_life() {
     });
     assert!(first.counter("gossip_alerts_received") > 0, "the recording has both planes");
     wait_for("some more to record", || (relay.recorded(FIRST).len() >= 30).then_some(()));
-    assert_eq!(presence_of_b(&first), Some(Presence::Live));
+    wait_for("the second to be heard still", || (presence_of_b(&first) == Some(Presence::Live)).then_some(()));
     second.kill();
     relay.isolate(FIRST);
     let recorded = relay.recorded(FIRST);
@@ -119,7 +118,8 @@ fn a_recording_said_again_does_nothing_whole_changed_or_to_the_next_life() {
     assert_eq!(presence_of_b(&first), None, "nobody was heard");
     assert!(first.service("cart").peers.is_empty());
     let mut client = first.connect();
-    assert!((0..50).map(|_| client.call("demo")).max() < Some(Duration::from_millis(500)));
+    let slowest = (0..50).map(|_| client.call("demo")).max().expect("there are calls");
+    [Timing { step: "the slowest call", took: slowest, limit: Duration::from_millis(500) }]
 }
 
 /// One bit changed behind the first byte and the key's id, another one each time.

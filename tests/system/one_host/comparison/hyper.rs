@@ -3,6 +3,7 @@
 use std::fmt::{Debug, Write};
 use std::future::poll_fn;
 use std::pin::Pin;
+use std::time::Instant;
 
 use axum::http::{Request, Response};
 use breaker_client::Outcome::{self, Abandoned, Cancelled, Failure, Ignored, Success};
@@ -67,6 +68,7 @@ pub(super) async fn read<B: Body<Data: Debug, Error: Debug> + Unpin>(
     case: &str,
     requests: &Requests,
 ) -> String {
+    let began = Instant::now();
     let (head, mut body) = match requests.unless_cancelled(case, call).await {
         None => return "cancelled".into(),
         Some(Err(error)) => return describe(&*error),
@@ -76,7 +78,10 @@ pub(super) async fn read<B: Body<Data: Debug, Error: Debug> + Unpin>(
     let mut next = async || poll_fn(|context| Pin::new(&mut body).poll_frame(context)).await;
     match case {
         "unread" => {}
-        "stalled" => write!(seen, "{:?}", (next().await, timeout(MOMENT, next()).await)).expect("a string"),
+        // A shorter silence than the time so far would count as a flowing body.
+        "stalled" => {
+            write!(seen, "{:?}", (next().await, timeout(began.elapsed() + MOMENT, next()).await)).expect("a string")
+        }
         _ => {
             while let Some(frame) = next().await {
                 write!(seen, "{frame:?}").expect("a string");

@@ -1,15 +1,17 @@
 //! The middleware, with the ways in which reqwest sends a request and reads a response.
 
-use std::time::Duration;
+use std::cell::Cell;
+use std::time::{Duration, Instant};
 
 use breaker_client::Outcome::{self, Abandoned, Cancelled, Failure, Ignored, Success, Timeout};
 use breaker_client::middleware::BreakerMiddleware;
+use breaker_tests::harness::PATIENCE;
 use reqwest::{Body, Response};
 use reqwest_middleware::{ClientBuilder, Result};
 use tokio::io::AsyncReadExt;
 use tokio::time::{sleep, timeout};
 
-use super::server::{self, MOMENT, Requests};
+use super::server::{self, MOMENT, Requests, TIMEOUT};
 use super::{Comparison, Source, describe};
 
 const CASES: [(&str, &str, Outcome); 25] = [
@@ -40,28 +42,36 @@ const CASES: [(&str, &str, Outcome); 25] = [
     ("broken body", "broken", Failure),
 ];
 
-const LATE: Duration = Duration::from_secs(1);
+#[test]
+fn the_middleware_changes_nothing() {
+    // Several cases wait for seconds, so each has a thread.
+    std::thread::scope(|threads| {
+        for (case, path, outcome) in CASES {
+            threads.spawn(move || compare(case, path, outcome));
+        }
+    });
+}
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_middleware_changes_nothing() {
+#[tokio::main(flavor = "multi_thread", worker_threads = 1)]
+async fn compare(case: &'static str, path: &str, outcome: Outcome) {
     let comparison = Comparison::new();
-    let address = server::start(comparison.requests.clone()).await;
-    let http = || ClientBuilder::new(reqwest::Client::builder().no_proxy().build().unwrap());
-    for (case, path, outcome) in CASES {
-        let url = format!("http://{address}/{path}");
-        let call = async |http| match send(http, case, &url, &comparison.requests).await {
-            Ok(seen) => seen,
-            Err(error) => {
-                let kinds = [error.is_timeout(), error.is_body(), error.is_decode(), error.is_request()];
-                format!("{} {kinds:?} {:?}", describe(&error), error.status())
-            }
-        };
-        let guarded = http().with(BreakerMiddleware::by_host(comparison.client.clone()));
-        let report = comparison.run((case, outcome), call(http()), call(guarded)).await;
-        assert!(
-            !case.contains("late") || Duration::from_micros(report.duration_us.unwrap()) < LATE,
-            "{case}: {report:?}"
-        );
+    // Starts the client's tasks before any are counted.
+    comparison.client.flush_timeout(PATIENCE).await.ok();
+    let url = format!("http://{}/{path}", server::start(comparison.requests.clone()).await);
+    let http = || ClientBuilder::new(reqwest::Client::builder().no_proxy().build().expect("a client"));
+    let began = Cell::new(Instant::now());
+    let call = async |http| {
+        began.set(Instant::now());
+        send(http, case, &url, &comparison.requests).await.unwrap_or_else(|error| {
+            let kinds = [error.is_timeout(), error.is_body(), error.is_decode(), error.is_request()];
+            format!("{} {kinds:?} {:?}", describe(&error), error.status())
+        })
+    };
+    let guarded = http().with(BreakerMiddleware::by_host(comparison.client.clone()));
+    let report = comparison.run((case, outcome), call(http()), call(guarded)).await;
+    if case.contains("late") {
+        let latency = Duration::from_micros(report.duration_us.expect("it is timed"));
+        assert!(latency + TIMEOUT < began.get().elapsed(), "the reader's delay is no latency: {case}: {report:?}");
     }
 }
 
@@ -77,7 +87,7 @@ async fn send(http: ClientBuilder, case: &'static str, url: &str, requests: &Req
         _ if case.contains("upload") => http.put(url).body(Body::wrap(Source::of(case))),
         _ => http.get(url),
     };
-    let request = if case.contains("timeout") { request.timeout(LATE) } else { request };
+    let request = if case.contains("timeout") { request.timeout(TIMEOUT) } else { request };
     let Some(response) = requests.unless_cancelled(case, request.send()).await.transpose()? else {
         return Ok("cancelled".into());
     };
@@ -88,7 +98,7 @@ async fn send(http: ClientBuilder, case: &'static str, url: &str, requests: &Req
 
 async fn read(mut response: Response, case: &str) -> Result<String> {
     if case.contains("late") {
-        sleep(LATE + MOMENT).await;
+        sleep(TIMEOUT + MOMENT).await;
     }
     Ok(match case {
         "dropped late" => String::new(),
@@ -98,7 +108,7 @@ async fn read(mut response: Response, case: &str) -> Result<String> {
             for _ in 0..8 {
                 response.chunk().await?;
             }
-            format!("{:?}", timeout(MOMENT, response.bytes()).await)
+            format!("{:?}", timeout(Duration::ZERO, response.bytes()).await)
         }
         _ => response.text().await?,
     })

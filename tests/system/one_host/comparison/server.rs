@@ -14,6 +14,9 @@ use tokio::time::sleep;
 /// Longer than the shortest wait that counts as abandoned.
 pub(super) const MOMENT: Duration = Duration::from_millis(50);
 
+/// For the cases of timeouts. Their request, and any response, must arrive within it.
+pub(super) const TIMEOUT: Duration = Duration::from_secs(5);
+
 /// What a server has received.
 #[derive(Clone, Default)]
 pub(super) struct Requests {
@@ -38,7 +41,9 @@ impl Requests {
     /// Runs a call. If its case says so, drops it a moment after it has reached the server.
     pub(super) async fn unless_cancelled<T>(&self, case: &str, call: impl Future<Output = T>) -> Option<T> {
         let arrival = async {
-            eventually("the request", || async { self.has_begun.load(Ordering::Relaxed).then_some(()) }).await;
+            let is_sent = || case == "cancelled upload" || !self.complete.lock().expect("no panic").is_empty();
+            eventually("the request", || async { (self.has_begun.load(Ordering::Relaxed) && is_sent()).then_some(()) })
+                .await;
             sleep(MOMENT).await;
         };
         tokio::select! {

@@ -1,14 +1,13 @@
 //! The layer around tonic's channel.
 
 use std::net::SocketAddr;
-use std::time::Duration;
 
 use axum::body::{Bytes, to_bytes};
 use axum::http;
 use axum::middleware::{Next, from_fn};
 use breaker_client::Outcome::{self, Abandoned, Cancelled, Failure, Ignored, Success, Timeout};
 use breaker_client::layer::{ClientLayer, ExpectStream};
-use breaker_tests::harness::free_address;
+use breaker_tests::harness::{PATIENCE, free_address};
 use tonic::body::Body;
 use tonic::client::GrpcService;
 use tonic::service::Routes;
@@ -20,7 +19,7 @@ use tonic_health::pb::health_client::HealthClient;
 use tower::{BoxError, Layer, ServiceExt};
 
 use super::hyper::read;
-use super::server::Requests;
+use super::server::{Requests, TIMEOUT};
 use super::{Comparison, Source};
 
 const CASES: [(&str, Outcome); 8] = [
@@ -41,7 +40,7 @@ async fn the_layer_changes_nothing() {
     let (live, dead) = (serve(requests.clone()), free_address());
     let channel = |case: &str| {
         let url = if case == "refused" { format!("http://{dead}") } else { format!("http://{live}") };
-        let limit = Duration::from_secs(if case.contains("timeout") { 1 } else { 60 });
+        let limit = if case.contains("timeout") { TIMEOUT } else { 2 * PATIENCE };
         Endpoint::from_shared(url).unwrap().timeout(limit).connect_lazy()
     };
     let guarded = |case| ClientLayer::by_host(comparison.client.clone(), Body::new).layer(channel(case));
@@ -99,7 +98,7 @@ where
     request.metadata_mut().insert("case", case.parse().expect("a header value"));
     match case {
         "not found" => request.get_mut().service = "other".into(),
-        "deadline" => request.set_timeout(Duration::from_secs(30)),
+        "deadline" => request.set_timeout(PATIENCE),
         "expected stream" => _ = request.extensions_mut().insert(ExpectStream),
         _ => {}
     }
