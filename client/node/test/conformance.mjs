@@ -1,4 +1,4 @@
-// The Node client in the conformance suite. tests/system/external/conformance/application.rs describes the commands.
+// The Node client in the conformance suite. tests/system/conformance/application.rs describes the commands.
 
 import { AsyncResource } from "node:async_hooks";
 import { createInterface } from "node:readline";
@@ -10,7 +10,8 @@ import pRetry from "p-retry";
 import { Workload } from "./workload.mjs";
 
 const waitMs = Number(process.env.CONFORMANCE_LOCAL_WAIT_MS);
-let client = new Client({ localBreaker: waitMs > 0 && { waitMs } });
+const deadlineMs = Number(process.env.CONFORMANCE_DEADLINE_MS) || undefined;
+let client = new Client({ deadlineMs, localBreaker: waitMs > 0 && { waitMs } });
 let unlisten;
 let workload;
 const events = [];

@@ -7,7 +7,7 @@ import { clientInterceptor, serverInterceptor } from "breakerd/grpc";
 
 import { connect, invoke, listen } from "./grpc-support.mjs";
 
-const client = new Client();
+const client = new Client({ deadlineMs: 10_000 });
 const channels = new Map();
 
 function channelTo(address, waitMs) {

@@ -1,4 +1,4 @@
-// The workload of the conformance suite. tests/system/external/conformance/workload.rs describes its steps.
+// The workload of the conformance suite. tests/system/conformance/workload.rs describes its steps.
 
 import { setTimeout as sleep } from "node:timers/promises";
 

@@ -1,4 +1,4 @@
-"""The Python client in the conformance suite. `tests/system/external/conformance/application.rs` describes the commands."""
+"""The Python client in the conformance suite. `tests/system/conformance/application.rs` describes the commands."""
 
 import contextvars
 import functools
@@ -11,11 +11,8 @@ import time
 from concurrent.futures import CancelledError
 from contextlib import nullcontext, suppress
 
-import requests
-
 import breakerd
 from breakerd.testing import FakeClient
-from breakerd_requests import BreakerAdapter
 
 
 class NotFoundError(Exception):
@@ -81,7 +78,10 @@ def describe(run):
 class Application:
     def __init__(self):
         wait_ms = os.environ.get("CONFORMANCE_LOCAL_WAIT_MS")
-        self.client = breakerd.Client(local_breaker=breakerd.LocalBreaker(wait=int(wait_ms) / 1000) if wait_ms else False)
+        local_breaker = breakerd.LocalBreaker(wait=int(wait_ms) / 1000) if wait_ms else False
+        deadline_ms = os.environ.get("CONFORMANCE_DEADLINE_MS")
+        options = {"deadline": int(deadline_ms) / 1000} if deadline_ms else {}
+        self.client = breakerd.Client(local_breaker=local_breaker, **options)
         self.heard = []
         self.services = {}
         self.released = threading.Event()
@@ -167,9 +167,18 @@ class Application:
     def queued(self):
         return " ".join(self.results) or "-"
 
-    def get(self, url):
+    def session(self, **options):
+        # Most cases do not need requests, which is slow to import.
+        import requests
+
+        from breakerd_requests import BreakerAdapter
+
         session = requests.Session()
-        session.mount("http://", BreakerAdapter(self.client))
+        session.mount("http://", BreakerAdapter(self.client, **options))
+        return session
+
+    def get(self, url):
+        session = self.session()
 
         def send():
             self.streams.append(session.get(url, stream=url.endswith("/stream"), timeout=20))
@@ -190,21 +199,21 @@ class Application:
             return rejected.code
 
     def drain(self, name: str, url: str) -> str:
-        with requests.Session() as session:
-            session.mount("http://", BreakerAdapter(self.client, key=lambda _: name))
+        from requests import RequestException
+
+        with self.session(key=lambda _: name) as session:
             try:
                 list(session.get(url, stream=True, timeout=20).iter_content(None))
             except breakerd.Rejected:
                 return "rejected"
-            except requests.RequestException:
+            except RequestException:
                 return "broken"
         return "ok"
 
     def retry(self, url: str, attempts: str) -> str:
         import tenacity
 
-        session = requests.Session()
-        session.mount("http://", BreakerAdapter(self.client))
+        session = self.session()
         retries = self.client.service(url.split("/")[2]).retries(int(attempts), backoff=0.001, max_wait=3)
         retrying = tenacity.Retrying(retry=retries.retry, wait=retries.wait)
         return describe(lambda: str(retrying(session.get, url, timeout=20).status_code))

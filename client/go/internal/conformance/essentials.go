@@ -15,11 +15,12 @@ import (
 	"example.com/breakerd"
 )
 
-func options() breakerd.Options {
+func options() (options breakerd.Options) {
+	options.Deadline, _ = time.ParseDuration(os.Getenv("CONFORMANCE_DEADLINE_MS") + "ms")
 	if wait, err := time.ParseDuration(os.Getenv("CONFORMANCE_LOCAL_WAIT_MS") + "ms"); err == nil {
-		return breakerd.Options{LocalBreaker: &breakerd.LocalBreaker{Wait: wait}}
+		options.LocalBreaker = &breakerd.LocalBreaker{Wait: wait}
 	}
-	return breakerd.Options{}
+	return options
 }
 
 func (a *application) fallback(name, key, steps, value, own string) string {

@@ -1,4 +1,4 @@
-// The Go client in the conformance suite. tests/system/external/conformance/application.rs describes the commands.
+// The Go client in the conformance suite. tests/system/conformance/application.rs describes the commands.
 package main
 
 import (

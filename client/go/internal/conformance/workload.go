@@ -16,7 +16,7 @@ const pause = 5 * time.Millisecond
 
 var errQuery = act("fail")
 
-// workload runs the steps that tests/system/external/conformance/workload.rs describes.
+// workload runs the steps that tests/system/conformance/workload.rs describes.
 type workload struct {
 	client *breakerd.Client
 	gate   chan struct{}

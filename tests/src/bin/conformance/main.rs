@@ -1,4 +1,4 @@
-//! The Rust client in the conformance suite. `tests/system/external/conformance/application.rs` describes the commands.
+//! The Rust client in the conformance suite. `tests/system/conformance/application.rs` describes the commands.
 
 #![expect(clippy::print_stdout, reason = "the suite reads the answers")]
 
@@ -16,9 +16,11 @@ use std::time::Duration;
 use breaker_client::classify::http_answer;
 use breaker_client::fallback::{Answer, WithFallback};
 use breaker_client::middleware::BreakerMiddleware;
+use breaker_client::socket_path::Environment;
 use breaker_client::testing::FakeAgent;
 use breaker_client::{
-    BreakerEvent, CallError, CallReport, Client, LocalBreaker, Outcome, Rejected, RetryPolicy, Service, State,
+    BreakerEvent, CallError, CallReport, Client, Connector, LocalBreaker, Options, Outcome, Rejected, RetryPolicy,
+    Service, State,
 };
 use load::Load;
 use reqwest::StatusCode;
@@ -50,7 +52,12 @@ impl Error for Wrapped {
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> Result<(), Box<dyn Error>> {
     tracing_subscriber::fmt().with_writer(io::stderr).init();
-    let (fake, mut client) = (FakeAgent::new(), Client::connect_default());
+    let options = match std::env::var("CONFORMANCE_DEADLINE_MS") {
+        Ok(ms) => Options::with_deadline(Duration::from_millis(ms.parse()?)),
+        Err(_) => Options::default(),
+    };
+    let connector = Connector::default_locations(&Environment::of_process());
+    let (fake, mut client) = (FakeAgent::new(), Client::connect_with(connector, &options));
     if let Ok(ms) = std::env::var("CONFORMANCE_LOCAL_WAIT_MS") {
         client = client.with_local_breaker(LocalBreaker::new(5, Duration::from_millis(ms.parse()?)));
     }

@@ -1,4 +1,4 @@
-// The application of the gRPC conformance cases. tests/system/external/conformance/grpc.rs describes its commands.
+// The application of the gRPC conformance cases. tests/system/conformance/grpc.rs describes its commands.
 package main
 
 import (

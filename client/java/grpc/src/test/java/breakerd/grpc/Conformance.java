@@ -26,7 +26,7 @@ public final class Conformance {
   private static final Map<String, MethodType> KINDS = Map.of("unary", MethodType.UNARY, "server", MethodType.SERVER_STREAMING,
       "client", MethodType.CLIENT_STREAMING, "bidi", MethodType.BIDI_STREAMING);
 
-  private final BreakerClient client = BreakerClient.create();
+  private final BreakerClient client = BreakerClient.create(new BreakerClient.Options(null, Duration.ofSeconds(10), null));
   private final Map<String, Channel> channels = new HashMap<>();
 
   private Conformance() {}

@@ -31,12 +31,12 @@ import org.springframework.http.HttpStatus;
 import org.springframework.web.client.HttpClientErrorException;
 import org.springframework.web.client.HttpServerErrorException;
 
-/** The Java client in the conformance suite. tests/system/external/conformance/application.rs describes the commands. */
+/** The Java client in the conformance suite. tests/system/conformance/application.rs describes the commands. */
 public final class Conformance {
   private final FakeBreakerClient fake = new FakeBreakerClient();
   private final List<Thread> held = new ArrayList<>();
   private final BlockingQueue<String> events = new LinkedBlockingQueue<>();
-  private BreakerClient client = BreakerClient.create(BreakerClient.Options.defaults(), localBreaker());
+  private BreakerClient client = BreakerClient.create(options(), localBreaker());
   private BreakerClient.Registration listener;
   private CompletableFuture<Object> released = new CompletableFuture<>();
   private Shapes shapes;
@@ -210,6 +210,11 @@ public final class Conformance {
     events.add(event.service() + ":"
         + (event instanceof BreakerEvent.StateChanged change ? word(change.from()) + ">" + word(change.to()) : "rejected"));
     throw new IllegalStateException(word(client.service(event.service()).state()));
+  }
+
+  private static BreakerClient.Options options() {
+    String deadline = System.getenv("CONFORMANCE_DEADLINE_MS");
+    return new BreakerClient.Options(null, deadline == null ? null : Duration.ofMillis(Long.parseLong(deadline)), null);
   }
 
   private static LocalBreaker localBreaker() {

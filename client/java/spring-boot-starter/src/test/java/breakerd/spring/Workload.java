@@ -17,7 +17,7 @@ import java.util.concurrent.ExecutorService;
 import java.util.concurrent.Executors;
 import java.util.concurrent.Future;
 
-/** The workload of the conformance suite. tests/system/external/conformance/workload.rs describes its steps. */
+/** The workload of the conformance suite. tests/system/conformance/workload.rs describes its steps. */
 final class Workload {
   private static final Duration PAUSE = Duration.ofMillis(5);
 
