@@ -9,7 +9,7 @@ use serde_json::Value;
 
 use super::Version::{self, Current, Released};
 use super::{DEADLINE, until};
-use crate::application::{Application, Language};
+use crate::application::{Application, FINITE_DEADLINE, Language};
 
 #[test]
 fn agents_trip_and_recover_together() {
@@ -140,7 +140,7 @@ impl Host {
     /// Starts an application with the library of this version, and waits for its connection.
     fn application(&self, language: Language, library: Version) -> Application {
         let command = language.command(&library.root(), |name| library.program(name));
-        let mut application = Application::run(command, &self.agent.socket(), ("BREAKERD_NAMESPACE", ""));
+        let mut application = Application::run(command, &self.agent.socket(), &[FINITE_DEADLINE]);
         until("the application to connect", || application.ask("flush") == "true");
         application
     }
@@ -148,7 +148,7 @@ impl Host {
     fn ctl(&self, words: &[&str]) -> Ended {
         let mut command = Command::new(self.version.program("breakerctl"));
         command.env_remove("BREAKERD_NAMESPACE").arg("--socket").arg(self.agent.socket());
-        Ended::of(command.args(["--deadline", "10s"]).args(words))
+        Ended::of(command.args(["--deadline", "60s"]).args(words))
     }
 
     fn ask(&self, words: &[&str]) -> Value {

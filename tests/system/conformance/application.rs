@@ -34,21 +34,32 @@
 //! for a denial), or `slow` (200 ms). With `spoil`, the outermost guard fails after that success. With `twice`, each guard
 //! runs the next one twice. At the end of its input, the application exits as its language's programs usually do.
 //!
-//! `CONFORMANCE_LOCAL_WAIT_MS` turns the local breaker on, with that wait.
+//! `CONFORMANCE_LOCAL_WAIT_MS` turns the local breaker on, with that wait. `CONFORMANCE_DEADLINE_MS` replaces the
+//! library's deadline for the agent's answers.
 
 use std::fs::{self, File};
 use std::io::{BufRead, BufReader, Write};
 use std::path::{Path, PathBuf};
-use std::process::{Child, ChildStdout, Command, Stdio};
+use std::process::{Child, Command, Stdio};
+use std::sync::mpsc::{Receiver, channel};
+use std::thread;
 use std::time::Duration;
 
-use breaker_client::wire::ServiceStatus;
+use breaker_client::wire::{ServiceStatus, State};
 use breaker_tests::harness::{Agent, Folder, binaries, library_program, policy, wait_for};
 use breaker_tests::tidy::root;
 use rustix::process::{Pid, Signal, kill_process};
 
 /// The keys of a policy under which failures trip nothing.
 pub(crate) const NO_TRIPS: &str = "failure_threshold: off, failure_criteria: {error_rate: off}";
+
+/// The deadline of an answer. The first one includes a program's start, which is slow beside many other JVMs.
+pub(crate) const START_MAX: Duration = Duration::from_mins(5);
+
+/// The deadline of most cases, in which a late answer must not decide a call. If a call waits for it, its case fails.
+const ENDLESS_DEADLINE: (&str, &str) = ("CONFORMANCE_DEADLINE_MS", "3600000");
+/// The deadline of cases that freeze the agent. It outlasts the silence after which a library gives up on an agent.
+pub(crate) const FINITE_DEADLINE: (&str, &str) = ("CONFORMANCE_DEADLINE_MS", "3000");
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Language {
@@ -65,40 +76,76 @@ impl Language {
         let mut command = match self {
             Self::Rust => Command::new(program("conformance")),
             Self::Go => Command::new(program("conformance-go")),
-            Self::Python => Command::new("python3"),
-            Self::Java => Command::new("java"),
-            Self::Node => Command::new("node"),
+            Self::Python => python(),
+            Self::Java => java(),
+            Self::Node => node(),
         };
         match self {
-            Self::Python => command.args(["-B", "-m", "tests.conformance"]).current_dir(root.join("client/python")),
+            Self::Python => command.args(["-m", "tests.conformance"]).current_dir(root.join("client/python")),
             Self::Java => command.arg(format!("@{}", program("conformance-java").display())),
             Self::Node => command.arg(root.join("client/node/test/conformance.mjs")),
             Self::Rust | Self::Go => &mut command,
         };
         command
     }
+
+    fn current_command(self) -> Command {
+        self.command(&root(), |name| match self {
+            Self::Rust => binaries().conformance.clone(),
+            _ => library_program(name),
+        })
+    }
 }
+
+/// Compiling costs more than most cases, so the bytecode is kept, outside the sources.
+pub(crate) fn python() -> Command {
+    let mut command = Command::new("python3");
+    command.env_remove("PYTHONDONTWRITEBYTECODE").env("PYTHONPYCACHEPREFIX", Path::new(CACHES).join("python"));
+    command
+}
+
+pub(crate) fn node() -> Command {
+    let mut command = Command::new("node");
+    command.env("NODE_COMPILE_CACHE", Path::new(CACHES).join("node"));
+    command
+}
+
+pub(crate) fn java() -> Command {
+    let mut command = Command::new("java");
+    command.args(["-XX:+UseSerialGC", "-XX:-UsePerfData"]);
+    command
+}
+
+const CACHES: &str = env!("CARGO_TARGET_TMPDIR");
 
 pub(crate) struct Application {
     child: Child,
-    answers: BufReader<ChildStdout>,
+    answers: Receiver<String>,
     folder: Folder,
 }
 
-/// Starts an agent with these keys in its policy, and an application. The window holds all calls of a test.
+/// Starts an agent with these keys in its policy, and an application.
 pub(crate) fn start(language: Language, keys: &str) -> (Agent, Application) {
-    let agent = Agent::alone(&policy(&format!("sliding_window: {{size: 10m}}, {keys}")));
+    let agent = Agent::alone(&timeless_policy(keys));
     let application = Application::start(language, &agent.socket());
     (agent, application)
 }
 
+/// Unless these keys say otherwise, a case's duration changes nothing: the window holds all its calls, a trip lasts, and
+/// held calls are not taken for a hang.
+pub(crate) fn timeless_policy(keys: &str) -> String {
+    let defaults = [("sliding_window", "{size: 10m}"), ("recovery_timeout", "1h"), ("adaptive_concurrency", "off")];
+    let missing = defaults.iter().filter(|(key, _)| !keys.contains(key));
+    policy(&missing.fold(keys.to_owned(), |keys, (key, value)| format!("{key}: {value}, {keys}")))
+}
+
 impl Application {
     pub(crate) fn start(language: Language, socket: &Path) -> Self {
-        Self::in_namespace(language, socket, "")
+        Self::with_variables(language, socket, &[])
     }
 
     pub(crate) fn in_namespace(language: Language, socket: &Path, namespace: &str) -> Self {
-        Self::spawn(language, socket, ("BREAKERD_NAMESPACE", namespace))
+        Self::with_variables(language, socket, &[("BREAKERD_NAMESPACE", namespace)])
     }
 
     /// Starts an application, and waits for its connection.
@@ -109,28 +156,31 @@ impl Application {
     }
 
     pub(crate) fn with_local_breaker(language: Language, socket: &Path, wait: Duration) -> Self {
-        Self::spawn(language, socket, ("CONFORMANCE_LOCAL_WAIT_MS", &wait.as_millis().to_string()))
+        let wait_ms = wait.as_millis().to_string();
+        Self::with_variables(language, socket, &[("CONFORMANCE_LOCAL_WAIT_MS", &wait_ms), FINITE_DEADLINE])
     }
 
     pub(crate) fn with_workers(language: Language, socket: &Path, workers: &str) -> Self {
-        Self::spawn(language, socket, ("BREAKERD_WORKERS", workers))
+        Self::with_variables(language, socket, &[("BREAKERD_WORKERS", workers)])
     }
 
-    fn spawn(language: Language, socket: &Path, variable: (&str, &str)) -> Self {
-        let program = |name: &str| match language {
-            Language::Rust => binaries().conformance.clone(),
-            _ => library_program(name),
-        };
-        let command = language.command(&root(), program);
-        Self::run(command, socket, variable)
+    pub(crate) fn with_variables(language: Language, socket: &Path, variables: &[(&str, &str)]) -> Self {
+        Self::run(language.current_command(), socket, &[&[ENDLESS_DEADLINE], variables].concat())
     }
 
-    pub(crate) fn run(mut command: Command, socket: &Path, (variable, value): (&str, &str)) -> Self {
+    pub(crate) fn with_default_deadline(language: Language, socket: &Path) -> Self {
+        Self::run(language.current_command(), socket, &[])
+    }
+
+    pub(crate) fn run(mut command: Command, socket: &Path, variables: &[(&str, &str)]) -> Self {
         let folder = Folder::new();
-        command.env_remove("BREAKERD_NAMESPACE").env_remove("BREAKERD_WORKERS").env(variable, value);
+        command.env_remove("BREAKERD_NAMESPACE").env_remove("BREAKERD_WORKERS").envs(variables.iter().copied());
         command.env("BREAKERD_SOCKET", socket).stderr(File::create(folder.join("log")).unwrap());
         let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().expect("the application starts");
-        Self { answers: BufReader::new(child.stdout.take().unwrap()), child, folder }
+        // A pipe has no timeout, so a thread reads it.
+        let (output, (answer, answers)) = (BufReader::new(child.stdout.take().unwrap()), channel());
+        thread::spawn(move || output.lines().map_while(Result::ok).try_for_each(|line| answer.send(line)));
+        Self { child, answers, folder }
     }
 
     pub(crate) fn ask(&mut self, command: &str) -> String {
@@ -143,10 +193,8 @@ impl Application {
     }
 
     pub(crate) fn receive(&mut self, command: &str) -> String {
-        let mut answer = String::new();
-        self.answers.read_line(&mut answer).unwrap();
-        assert!(answer.ends_with('\n'), "no answer to `{command}`:\n{}", self.log());
-        answer.trim_end().to_owned()
+        let answer = self.answers.recv_timeout(START_MAX);
+        answer.unwrap_or_else(|why| panic!("no answer to `{command}`: {why}\n{}", self.log())).trim_end().to_owned()
     }
 
     pub(crate) fn call(&mut self, names: &str, action: &str) -> String {
@@ -179,6 +227,14 @@ impl Application {
         (window.total, window.failed)
     }
 
+    /// Fails until the breaker has left its closed state. A run of failures expires after a gap of `recovery_timeout`.
+    pub(crate) fn trip(&mut self, agent: &Agent, service: &str) {
+        wait_for("a trip", || {
+            self.ask(&format!("call {service} fail 10"));
+            (self.status(agent, service).state != State::Closed).then_some(())
+        });
+    }
+
     /// Calls until a call is rejected, and returns the answer.
     pub(crate) fn until_rejected(&mut self, service: &str) -> String {
         wait_for("a rejection", || Some(self.call(service, "ok")).filter(|answer| answer.starts_with("rejected")))
@@ -190,9 +246,18 @@ impl Application {
         });
     }
 
-    /// Waits for the listener's next events.
-    pub(crate) fn events(&mut self) -> String {
-        wait_for("an event", || Some(self.ask("events")).filter(|events| events != "none"))
+    /// Waits for at least this many further events of the listener.
+    pub(crate) fn events(&mut self, count: usize) -> String {
+        let mut events = Vec::new();
+        wait_for(&format!("{count} events"), || {
+            events.extend(self.ask("events").split(' ').filter(|event| *event != "none").map(str::to_owned));
+            (events.len() >= count).then(|| events.join(" "))
+        })
+    }
+
+    /// Waits until the log has this text, and returns how often it does.
+    pub(crate) fn times_logged(&self, text: &str) -> usize {
+        wait_for(text, || Some(self.log().matches(text).count()).filter(|times| *times > 0))
     }
 
     pub(crate) fn log(&self) -> String {

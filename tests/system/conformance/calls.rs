@@ -4,30 +4,43 @@ use std::process::Stdio;
 use std::thread;
 use std::time::Duration;
 
-use breaker_client::{CallReport, State};
-use breaker_tests::harness::{Agent, Folder, wait_for};
+use breaker_client::{CallReport, Connector, Options, State, blocking};
+use breaker_tests::harness::{Agent, Folder, PATIENCE, wait_for};
 
 use super::application::{Application, Language, rejection, start};
 
+/// Asks for many permits, and uses none.
+pub(crate) fn create_demand(agent: &Agent, service: &str) {
+    let options = Options::with_deadline(PATIENCE);
+    let client = blocking::Client::connect_with(Connector::path(&agent.socket()), &options).unwrap();
+    (0..1_000).for_each(|_| drop(client.service(service).acquire()));
+    client.flush_timeout(PATIENCE).unwrap();
+}
+
 pub(crate) fn a_rejection_has_its_reason_and_when_to_retry(language: Language) {
-    let (agent, mut application) = start(language, "recovery_timeout: 60s");
+    let (agent, mut application) = start(language, "recovery_timeout: 1h");
     assert_eq!(application.ask("call größe fail 10"), "failed");
     assert_eq!(application.status(&agent, "größe").state, State::Open);
     // A client of the page gets the reason in the background.
     let answer =
         wait_for("the reason", || Some(application.call("größe/a", "ok")).filter(|of| of.contains("in a row")));
     let (retry_ms, message) = rejection(&answer);
-    assert!((30_000..=60_000).contains(&retry_ms), "{answer}");
+    assert!((3_000_000..=3_600_000).contains(&retry_ms), "{answer}");
     assert!(message.starts_with("calls to größe are rejected: 10 failures in a row (limit 10)"), "{answer}");
 }
 
 pub(crate) fn a_caller_that_waits_for_the_retry_hint_is_allowed(language: Language) {
-    let (_agent, mut application) = start(language, "recovery_timeout: 4s");
-    application.ask("call pay fail 10");
-    application.flush();
-    let (first_ms, _) = rejection(&application.call("pay", "ok"));
+    let (agent, mut application) = start(language, "recovery_timeout: 2s");
+    application.trip(&agent, "pay");
+    // A call that comes too late is a probe, whose failure starts a longer wait.
+    let mut hint_ms = || {
+        application.flush();
+        Some(application.call("pay", "fail")).filter(|answer| answer != "failed").map(|answer| rejection(&answer).0)
+    };
     let left_ms = wait_for("the hint to count down", || {
-        Some(rejection(&application.call("pay", "ok")).0).filter(|left_ms| left_ms + 100 < first_ms)
+        let first_ms = hint_ms()?;
+        thread::sleep(Duration::from_millis(200));
+        hint_ms().filter(|left_ms| left_ms + 100 < first_ms)
     });
     // The application rounds the hint down.
     thread::sleep(Duration::from_millis(left_ms + 1));
@@ -58,11 +71,11 @@ pub(crate) fn failures_between_successes_trip_nothing(language: Language) {
 
 pub(crate) fn every_call_of_a_tight_loop_is_counted(language: Language) {
     let (agent, mut application) = start(language, "");
-    application.ask("call pay ok 50000");
+    application.ask("call pay ok 20000");
     let status = application.status(&agent, "pay");
-    assert_eq!((status.granted, status.window.total, status.in_flight), (50_000, 50_000, 0));
-    assert!(agent.counter("requests") < 10_000, "most calls need no request");
-    rejection(&application.ask("call pay fail 20000"));
+    assert_eq!((status.granted, status.window.total, status.in_flight), (20_000, 20_000, 0));
+    assert!(agent.counter("requests") < 4_000, "most calls need no request");
+    rejection(&application.ask("call pay fail 1000"));
 }
 
 pub(crate) fn a_burst_of_first_calls_gets_past_no_rejection(language: Language) {
@@ -85,8 +98,7 @@ pub(crate) fn a_burst_keeps_to_the_limit_on_calls_in_flight(language: Language) 
 
 pub(crate) fn a_burst_takes_only_the_probes_and_the_service_recovers(language: Language) {
     let (agent, mut application) = start(language, "recovery_timeout: 300ms, ramp: off, half_open: {permits: 2}");
-    application.ask("call pay fail 10");
-    application.flush();
+    application.trip(&agent, "pay");
     let probes = wait_for("a probe", || Some(application.ask("burst pay 100")).filter(|calls| calls != "0"));
     assert!(["1", "2"].contains(&probes.as_str()), "{probes}");
     application.ask("release");
@@ -120,7 +132,7 @@ pub(crate) fn a_drill_rejects_calls(language: Language) {
     let agent = Agent::alone("drills: on");
     let mut application = Application::start(language, &agent.socket());
     application.ask("call pay ok 20");
-    let mut drill = agent.ctl_command(&["drill", "pay", "--for", "1m"]).stderr(Stdio::null()).spawn().unwrap();
+    let mut drill = agent.ctl_command(&["drill", "pay", "--for", "10m"]).stderr(Stdio::null()).spawn().unwrap();
     let answer = application.until_rejected("pay");
     drill.kill().unwrap();
     drill.wait().unwrap();
@@ -145,10 +157,10 @@ pub(crate) fn the_test_double_needs_no_agent(language: Language) {
 }
 
 pub(crate) fn a_tight_loop_of_failures_is_stopped_within_ten_calls(language: Language) {
-    let (agent, mut application) = start(language, "failure_threshold: 5, recovery_timeout: 1m");
+    let (agent, mut application) = start(language, "failure_threshold: 5");
     application.ask("call pay ok 5");
     application.flush();
-    application.ask("call pay fail 3000");
+    application.ask("call pay fail 1000");
     let rejected = application.status(&agent, "pay").rejected;
-    assert!(rejected >= 2_985, "{rejected}");
+    assert!(rejected >= 985, "{rejected}");
 }

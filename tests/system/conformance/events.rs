@@ -23,19 +23,19 @@ pub(crate) fn the_state_and_its_changes_need_no_call(language: Language) {
     for service in ["unused", "pay"] {
         agent.report(&[service], &CallReport::failure("connect"), 10);
     }
-    assert_eq!(application.events(), "pay:closed>open");
+    assert_eq!(application.events(1), "pay:closed>open");
     assert_eq!(application.ask("state pay"), "open");
     rejection(&application.ask("call cart,pay ok 2"));
     assert_eq!(application.ask("fallback pay a ok 1 own"), "own");
-    assert_eq!(application.ask("events"), "pay:rejected pay:rejected pay:rejected");
+    assert_eq!(application.events(3), "pay:rejected pay:rejected pay:rejected");
     agent.ctl(&["force-close", "pay"]).well();
-    assert_eq!(application.events(), "pay:open>closed");
+    assert_eq!(application.events(1), "pay:open>closed");
 
     agent.kill();
     application.until_state("pay", "unknown");
     agent.start_again();
     agent.ctl(&["force-open", "pay"]).well();
-    assert_eq!(application.events(), "pay:closed>forced_open");
+    assert_eq!(application.events(1), "pay:closed>forced_open");
 
     application.ask("unlisten");
     application.until_rejected("pay");
@@ -50,7 +50,8 @@ pub(crate) fn an_idle_breaker_reads_half_open_once_a_probe_is_due(language: Lang
     let mut agent = Agent::alone(
         "circuit_breaker: {recovery_timeout: 10m}\nservices: {idle: {circuit_breaker: {recovery_timeout: 3s}}}",
     );
-    let mut application = Application::with_local_breaker(language, &agent.socket(), Duration::from_millis(500));
+    // A listener can miss a brief state.
+    let mut application = Application::with_local_breaker(language, &agent.socket(), Duration::from_secs(3));
     agent.report(&["pay"], &CallReport::failure("connect"), 10);
     application.until_state("pay", "open");
     agent.report(&["idle"], &CallReport::failure("connect"), 10);
@@ -62,9 +63,5 @@ pub(crate) fn an_idle_breaker_reads_half_open_once_a_probe_is_due(language: Lang
     agent.kill();
     application.until_state("pay", "half_open");
     assert_eq!(application.call("pay", "fail"), "failed");
-    let mut changes = Vec::new();
-    while changes.len() < 3 {
-        changes.extend(application.events().split(' ').map(str::to_owned));
-    }
-    assert_eq!(changes, ["pay:open>half_open", "pay:half_open>open", "pay:open>half_open"]);
+    assert_eq!(application.events(3), "pay:open>half_open pay:half_open>open pay:open>half_open");
 }

@@ -3,7 +3,9 @@
 use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 
-use breaker_tests::harness::{Agent, HttpClient, Web, free_address, wait_until};
+use breaker_tests::harness::{Agent, HttpClient, Web, free_address, policy, wait_until};
+
+use super::application::START_MAX;
 
 /// An application whose `/price` is the answer of `payments`, or `fallback`.
 pub(crate) struct Shop {
@@ -18,7 +20,7 @@ impl Shop {
         command.env("HOST", address.ip().to_string()).env("PORT", address.port().to_string());
         let shop = Self { child: command.stdout(Stdio::null()).spawn().unwrap(), url: format!("http://{address}") };
         let answers = || HttpClient::tcp(&shop.url).get("/price").try_send().ok();
-        wait_until("the example to start", std::time::Duration::from_secs(120), answers);
+        wait_until("the example to start", START_MAX, answers);
         shop
     }
 
@@ -46,7 +48,8 @@ pub(crate) fn assert_rust_examples(program: impl Fn(&str) -> PathBuf) {
         ("with_tonic", &["Unavailable, out of order", "rejected"]),
     ];
     for (name, expected) in said {
-        let agent = Agent::alone("");
+        // A probe must not come between an example's rejections.
+        let agent = Agent::alone(&policy("recovery_timeout: 1h"));
         let ended = Command::new(program(name)).env("BREAKERD_SOCKET", agent.socket()).output().expect("it starts");
         let said = String::from_utf8_lossy(&ended.stdout);
         assert!(ended.status.success(), "{name}: {said}\n{}", String::from_utf8_lossy(&ended.stderr));

@@ -1,10 +1,14 @@
 //! The example programs. Those for Java, Node and Go are built from their packages outside the repository.
 
 use std::process::Command;
+use std::thread;
+use std::time::Duration;
 
 use breaker_client::State;
 use breaker_tests::harness::{Agent, Cluster, Web, WebHealth, example, library_program, policy, wait_for, wait_until};
 
+use super::application::{java, node};
+use super::calls::create_demand;
 use super::example_programs::{Shop, assert_rust_examples};
 
 impl Shop {
@@ -15,11 +19,11 @@ impl Shop {
 
 #[test]
 fn three_applications_fall_back_together_and_return_along_the_ramp() {
-    // A step lasts a third of a second, so a slow machine needs many to see calls during the ramp.
-    let steps = Vec::from_iter((0..16).map(|step| format!("{}%", 40 + step))).join(", ");
+    // A step lasts at least a third of a second, so the ramp outlasts any delay of its observers.
+    let steps = Vec::from_iter((30..70).map(|percent| format!("{percent}%"))).join(", ");
     let cluster = Cluster::start(3, &policy(&format!("recovery_timeout: 2s, ramp: {{steps: [{steps}]}}")));
     let payments = Web::start();
-    let [mut java, mut node] = ["java", "node"].map(Command::new);
+    let [mut java, mut node] = [java(), node()];
     java.args(["-XX:TieredStopAtLevel=1", "-jar"]).arg(library_program("example-java.jar"));
     node.arg(library_program("example-node/server.mjs"));
     let commands = [java, node, Command::new(library_program("example-go"))];
@@ -37,19 +41,25 @@ fn three_applications_fall_back_together_and_return_along_the_ramp() {
         cluster.agents.iter().all(|agent| agent.service("payments").rejected >= 20).then_some(())
     });
 
+    // Without demand there would be no ramp, and a busy machine makes few calls.
+    for agent in &cluster.agents {
+        create_demand(agent, "payments");
+    }
     payments.be(WebHealth::Well);
     let watch_ramp = |shop: &Shop, agent: &Agent| {
         let (mut allowed, mut rejected) = (false, false);
-        wait_until("the recovery", std::time::Duration::from_secs(120), || {
+        wait_until("the recovery", Duration::from_secs(120), || {
             let state = agent.service("payments").state;
             let fallbacks = (0..10).filter(|_| shop.falls_back()).count();
             allowed |= state == State::Ramping && fallbacks < 10;
             rejected |= state == State::Ramping && fallbacks > 0;
+            // The ramp needs only a few further calls.
+            thread::sleep(Duration::from_millis(if allowed && rejected { 200 } else { 0 }));
             (state == State::Closed).then_some(())
         });
         assert!(allowed && rejected, "the ramp allows some calls ({allowed}) and rejects some ({rejected})");
     };
-    std::thread::scope(|scope| {
+    thread::scope(|scope| {
         for (shop, agent) in shops.iter().zip(&cluster.agents) {
             scope.spawn(move || watch_ramp(shop, agent));
         }

@@ -206,11 +206,10 @@ fn only_a_fallback_that_no_library_uses_raises_a_notice() {
         application.flush();
     }
     // It names the first service in alphabetical order.
-    let status = wait_for("the notice", || {
+    wait_for("the notice of all five services", || {
         // Each look starts a process.
         std::thread::sleep(Duration::from_millis(200));
         let status = agent.ctl(&["--format", "json", "status"]).out;
-        status.contains("plain-go is called").then_some(status)
+        (status.contains("plain-go is called") && status.contains("other services affected: 4")).then_some(())
     });
-    assert!(status.contains("other services affected: 4"), "{status}");
 }

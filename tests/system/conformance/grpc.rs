@@ -8,12 +8,15 @@
 mod server;
 mod stage;
 
-use breaker_client::{CallReport, Connector, Options, blocking};
-use breaker_tests::harness::{PATIENCE, free_address, wait_for};
+use std::time::{Duration, Instant};
+
+use breaker_client::CallReport;
+use breaker_tests::harness::{free_address, wait_for};
 use breaker_tests::tidy::root;
 use serde_json::Value;
 
 use super::application::NO_TRIPS;
+use super::calls::create_demand;
 use super::http::assert_has_kind;
 use stage::{Adapter, PLAIN, Stage, Times};
 
@@ -65,7 +68,7 @@ fn statuses_count_for_the_service_as_the_table_says(adapter: Adapter) {
         }
         // The metrics show an abandoned call as a timeout.
         let outcome = outcome.replace("abandoned", "timeout");
-        assert_eq!(stage.outcomes(&service), format!("{outcome} {}", KINDS.len()), "{case}");
+        assert_eq!(stage.outcomes(&service, 4), format!("{outcome} 4"), "{case}");
         if let Some(kind) = case["kind"].as_str() {
             assert_has_kind(&stage.agent, &service, kind);
         }
@@ -74,39 +77,47 @@ fn statuses_count_for_the_service_as_the_table_says(adapter: Adapter) {
     for kind in KINDS {
         assert_eq!(stage.application.ask(&format!("call {dead} /shop.Dead/{kind} {kind} 0 0 0 0")), "14 0 -");
     }
-    assert_eq!(stage.outcomes("shop.Dead"), "failure 4");
+    assert_eq!(stage.outcomes("shop.Dead", 4), "failure 4");
 }
 
 fn a_stream_counts_once_by_its_end_or_when_established(adapter: Adapter) {
     let mut stage = Stage::start(adapter, NO_TRIPS);
     for kind in ["server", "bidi"] {
-        for (name, times, steps, answer, outcomes) in [
-            ("Whole", PLAIN, "reply,reply,reply,0", "0 3 -", "success 1"),
-            ("Empty", PLAIN, "0", "0 0 -", "success 1"),
-            ("Broken", PLAIN, "reply,13", "13 1 -", "failure 1"),
-            ("Left", Times { cancel: 900, ..PLAIN }, "reply,hang", "1 1 -", "success 1"),
-        ] {
+        for (name, steps, answer) in [("Whole", "reply,reply,reply,0", "0 3 -"), ("Empty", "0", "0 0 -")] {
             let service = format!("{kind}.{name}");
-            assert_eq!(stage.call(&service, kind, times, steps), answer, "{service}");
-            assert_eq!(stage.outcomes(&service), outcomes, "{service}");
+            assert_eq!(stage.call(&service, kind, PLAIN, steps), answer, "{service}");
+            assert_eq!(stage.outcomes(&service, 1), "success 1", "{service}");
         }
+
+        let (service, began) = (format!("{kind}.Broken"), Instant::now());
+        assert_eq!(stage.call(&service, kind, PLAIN, "reply,13"), "13 1 -", "{service}");
+        let (may_be_established, outcomes) = (began.elapsed() >= Duration::from_secs(1), stage.outcomes(&service, 1));
+        assert!(outcomes == "failure 1" || may_be_established && outcomes == "success 1", "{service}: {outcomes}");
+
+        let mut services = (0..).map(|number| format!("{kind}.Left{number}"));
+        let service = wait_for("a stream that is left after its message", || {
+            let times = Times { cancel: 900, ..PLAIN };
+            services.next().filter(|service| stage.call(service, kind, times, "reply,hang") == "1 1 -")
+        });
+        assert_eq!(stage.outcomes(&service, 1), "success 1", "{service}");
     }
     stage.begin("shop.Endless", "server", PLAIN, "reply,hang");
-    assert_eq!(stage.outcomes("shop.Endless"), "success 1");
+    assert_eq!(stage.outcomes("shop.Endless", 1), "success 1");
 }
 
 fn a_hang_ends_with_its_deadline_or_cancellation(adapter: Adapter) {
     let mut stage = Stage::start(adapter, NO_TRIPS);
     for kind in KINDS {
+        // Even a call that begins a second late must have hung by then.
         for (name, times, answer, outcomes) in [
-            ("Late", Times { deadline: 500, ..PLAIN }, "4 0 -", "timeout 1"),
-            ("Left", Times { cancel: 1_000, ..PLAIN }, "1 0 -", "timeout 1"),
+            ("Late", Times { deadline: 2_000, ..PLAIN }, "4 0 -", "timeout 1"),
+            ("Left", Times { cancel: 2_000, ..PLAIN }, "1 0 -", "timeout 1"),
         ] {
             let service = format!("{kind}.{name}");
             assert_eq!(stage.call(&service, kind, times, "hang"), answer, "{service}");
-            assert_eq!(stage.outcomes(&service), outcomes, "{service}");
+            assert_eq!(stage.outcomes(&service, 1), outcomes, "{service}");
         }
-        for deadline in [0, 60_000] {
+        for deadline in [0, 600_000] {
             assert_eq!(stage.call("shop.Stock", kind, Times { deadline, ..PLAIN }, "reply,0"), "0 1 -");
             assert_eq!(stage.server.requests().pop().unwrap().contains_key("grpc-timeout"), deadline > 0, "{kind}");
         }
@@ -115,13 +126,10 @@ fn a_hang_ends_with_its_deadline_or_cancellation(adapter: Adapter) {
 
 fn the_timeout_of_the_policy_interrupts_only_unary_calls(adapter: Adapter) {
     let mut stage = Stage::start(adapter, &format!("{NO_TRIPS}, timeout: 100ms"));
-    for deadline in [0, 60_000] {
-        assert_eq!(
-            stage.call("shop.Stock", "unary", Times { deadline, ..PLAIN }, "pause,pause,pause,pause,reply,0"),
-            "4 0 -"
-        );
+    for deadline in [0, 600_000] {
+        assert_eq!(stage.call("shop.Stock", "unary", Times { deadline, ..PLAIN }, "hang"), "4 0 -");
     }
-    assert_eq!(stage.outcomes("shop.Stock"), "timeout 2");
+    assert_eq!(stage.outcomes("shop.Stock", 2), "timeout 2");
     for kind in &KINDS[1..] {
         assert_eq!(stage.call("shop.Stock", kind, PLAIN, "pause,reply,0"), "0 1 -", "{kind}");
     }
@@ -130,7 +138,7 @@ fn the_timeout_of_the_policy_interrupts_only_unary_calls(adapter: Adapter) {
 fn a_call_without_a_permit_waits_or_is_unavailable(adapter: Adapter) {
     let mut stage = Stage::start(adapter, NO_TRIPS);
     for kind in KINDS {
-        let (service, patient) = (format!("{kind}.Stock"), Times { wait: 60_000, ..PLAIN });
+        let (service, patient) = (format!("{kind}.Stock"), Times { wait: 600_000, ..PLAIN });
         stage.force_open(&service);
         let sent = stage.server.requests().len();
         for (times, answer) in [
@@ -147,7 +155,7 @@ fn a_call_without_a_permit_waits_or_is_unavailable(adapter: Adapter) {
         stage.agent.ctl(&["force-close", &service]).well();
         assert_eq!(stage.application.receive(kind), "0 1 -", "{kind}");
         assert_eq!(
-            (stage.outcomes(&service).as_str(), stage.server.requests().len()),
+            (stage.outcomes(&service, 1).as_str(), stage.server.requests().len()),
             ("success 1", sent + 1),
             "{kind}"
         );
@@ -179,17 +187,17 @@ fn a_ramp_allows_all_calls_of_a_served_request_or_none(adapter: Adapter) {
     let steps: Vec<_> = (1..=100).map(|percent| format!("{percent}%")).collect();
     let ramp = format!("success_threshold: 1, ramp: {{steps: [{}]}}", steps.join(", "));
     // Only refused connections count, so that the rejections do not trip `shop.Orders`.
-    let mut stage =
-        Stage::start(adapter, &format!("recovery_timeout: 1s, failure_threshold: 10, exceptions: [connect], {ramp}"));
+    let mut stage = Stage::start(
+        adapter,
+        &format!(
+            "recovery_timeout: 1s, failure_threshold: 10, exceptions: [connect], adaptive_concurrency: on, {ramp}"
+        ),
+    );
     let port = stage.serve();
     assert_eq!(stage.call_served(&port, "/shop.Orders/Get", "reply,0"), "0 1 -");
     stage.agent.report(&["shop.Stock"], &CallReport::failure("connect"), 10);
     // Without demand, there would be no ramp.
-    let others =
-        blocking::Client::connect_with(Connector::path(&stage.agent.socket()), &Options::with_deadline(PATIENCE))
-            .unwrap();
-    (0..1_000).for_each(|_| drop(others.service("shop.Stock").acquire()));
-    others.flush_timeout(PATIENCE).unwrap();
+    create_demand(&stage.agent, "shop.Stock");
     wait_for("the trip", || (stage.call_served(&port, "/shop.Orders/Get", "reply,0") == "14 0 -").then_some(()));
     // The probe starts the ramp, so its request's second call needs the scope. Later requests must not inherit that.
     for expected in ["0 1 -", "14 0 -"] {

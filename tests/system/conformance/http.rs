@@ -1,7 +1,7 @@
 //! The HTTP adapters: reqwest, requests, `RestClient`, `fetch` and `http.RoundTripper`.
 
 use std::io::{BufRead, BufReader, Write};
-use std::net::TcpListener;
+use std::net::{TcpListener, TcpStream};
 
 use breaker_client::State;
 use breaker_tests::harness::{Agent, free_address, wait_for};
@@ -31,19 +31,33 @@ fn serve() -> u16 {
                     ("200", "Content-Type: text/event-stream\r\nTransfer-Encoding: chunked\r\n\r\n1\r\n\n\r\n0\r\n\r\n")
                 }
                 "204" | "304" => (path, "\r\n"),
-                _ => (path, "Retry-After: 7\r\nContent-Length: 2\r\n\r\nok"),
+                _ => (path, "Retry-After: 600\r\nContent-Length: 2\r\n\r\nok"),
             };
             // Node takes an announced close for the end of a chunked body.
             let connection = if path == "cut" { "keep-alive" } else { "close" };
             write!(stream, "HTTP/1.1 {status} Status\r\nConnection: {connection}\r\n{rest}").ok();
             if path == "cut" {
                 // A client that sees the break together with the headers fails the request itself.
-                std::thread::sleep(std::time::Duration::from_millis(200));
+                until_read(&stream);
+                std::thread::sleep(std::time::Duration::from_millis(100));
             }
             streams.extend((path == "stream").then_some(stream));
         }
     });
     port
+}
+
+/// Waits until the client has taken all data from its socket.
+fn until_read(stream: &TcpStream) {
+    let [client, server] = [stream.peer_addr(), stream.local_addr()].map(|of| format!(":{:04X}", of.unwrap().port()));
+    let has_unread = |socket: &str| {
+        matches!(socket.split_whitespace().collect::<Vec<_>>()[..], [_, local, remote, _, queues, ..]
+            if local.ends_with(&client) && remote.ends_with(&server) && !queues.ends_with(":00000000"))
+    };
+    wait_for("the client to read", || {
+        let tables = ["/proc/net/tcp", "/proc/net/tcp6"].map(|path| std::fs::read_to_string(path).unwrap_or_default());
+        (!tables.iter().flat_map(|table| table.lines()).any(has_unread)).then_some(())
+    });
 }
 
 /// How many of a service's calls have ended in this way.
@@ -101,14 +115,14 @@ pub(crate) fn a_refused_connection_counts_for_its_host(language: Language) {
 
 pub(crate) fn retry_after_sets_the_time_of_the_probe(language: Language) {
     let (_agent, mut application) =
-        start(language, "failure_threshold: 3, recovery_timeout: 60s, recovery_mode: adaptive");
+        start(language, "failure_threshold: 3, recovery_timeout: 1h, recovery_mode: adaptive");
     let command = format!("get http://127.0.0.1:{}/503", serve());
     for _ in 0..3 {
         assert_eq!(application.ask(&command), "503");
     }
     application.flush();
     let (retry_ms, _) = rejection(&application.ask(&command));
-    assert!((1_000..15_000).contains(&retry_ms), "{retry_ms}");
+    assert!((300_000..1_200_000).contains(&retry_ms), "{retry_ms}");
 }
 
 pub(crate) fn only_streams_that_keep_breaking_early_trip(language: Language) {

@@ -8,27 +8,27 @@ use super::service::Service;
 
 /// The application makes no further call, as when all its threads wait.
 pub(crate) fn a_total_hang_is_limited_before_any_call_fails(language: Language) {
-    let (agent, mut application) = start(language, "");
+    let (agent, mut application) = start(language, "adaptive_concurrency: on");
     application.ask("call pay ok 200");
     application.flush();
-    assert_eq!(application.ask("burst pay 30"), "30");
+    // A slow burst meets the limit before its end.
+    assert_ne!(application.ask("burst pay 30"), "0");
     wait_for("the limit", || agent.ctl(&["status", "pay"]).out.contains("overdue").then_some(()));
 
     // This takes the trial call. A flush brings the decision.
     let answer = wait_for("a rejection", || {
         application.flush();
         application.ask("burst pay 5");
-        Some(application.call("pay", "ok")).filter(|answer| answer != "ok")
+        Some(application.call("pay", "ok")).filter(|answer| answer.contains("overdue"))
     });
-    assert!(rejection(&answer).1.contains("overdue"), "{answer}");
+    rejection(&answer);
     let status = application.status(&agent, "pay");
     assert_eq!((status.state, status.window.failed), (State::Closed, 0));
 
     application.ask("release");
     wait_for("the calls to end", || (application.status(&agent, "pay").in_flight == 0).then_some(()));
     wait_for("the limit to end", || (!agent.ctl(&["status", "pay"]).out.contains("overdue")).then_some(()));
-    application.flush();
-    assert_eq!(application.ask("burst pay 50"), "50");
+    application.until_room_for(50);
 }
 
 pub(crate) fn only_calls_that_wait_for_the_service_are_in_flight(language: Language) {
@@ -42,7 +42,7 @@ pub(crate) fn only_calls_that_wait_for_the_service_are_in_flight(language: Langu
         ("hold URL/ok */*", 0),
         ("hold URL/stalled */*", unread),
         ("hold URL/silent */*", 1),
-        ("impatient URL/stalled 60000", 1),
+        ("impatient URL/stalled 600000", 1),
     ] {
         let service = Service::start();
         for _ in 0..2 {

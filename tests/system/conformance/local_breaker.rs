@@ -1,6 +1,7 @@
 //! The breaker in the process, which decides while no agent answers.
 
-use std::time::Duration;
+use std::thread;
+use std::time::{Duration, Instant};
 
 use breaker_tests::harness::{Folder, Plan, policy, wait_for};
 use rustix::process::Signal;
@@ -9,14 +10,27 @@ use super::application::{Application, Language, rejection};
 use super::retries::retry;
 use super::service::Service;
 
+/// The shortest time after which an abandoned call counts as a timeout. A slow answer raises it, up to the longest.
+const HANG_MIN: Duration = Duration::from_millis(90);
+const HANG_MAX: Duration = Duration::from_secs(1);
+
+/// A busy process can give a request up before it has begun, so five of them may not be enough.
+fn abandon_until_open(application: &mut Application, service: &Service) {
+    wait_for("abandoned requests to open the breaker", || {
+        for _ in 0..5 {
+            application.ask(&format!("impatient http://{}/silent 500", service.address));
+        }
+        thread::sleep(Duration::from_millis(600));
+        (application.ask(&format!("state {}", service.address)) == "open").then_some(())
+    });
+}
+
 pub(crate) fn the_local_breaker_decides_only_while_no_agent_answers(language: Language) {
     let plan = Plan::new("late", &policy("failure_threshold: off, failure_criteria: {error_rate: off}"));
     let plan = plan.flags(&["--gossip-listen", "off"]);
     let mut application = Application::with_local_breaker(language, &plan.socket(), Duration::from_secs(600));
-    let hung = Service::start().address;
-    for _ in 0..5 {
-        application.ask(&format!("impatient http://{hung}/silent 1200"));
-    }
+    let hung = Service::start();
+    abandon_until_open(&mut application, &hung);
     // On a busy machine, a single cancellation can take long enough to count.
     for calls in
         ["pay cancelled 20", "pay ok 1", "pay,pay fail 4", "pay ok 1", "pay fail 4", "pay ignored 1", "pay timeout 4"]
@@ -32,7 +46,6 @@ pub(crate) fn the_local_breaker_decides_only_while_no_agent_answers(language: La
     assert!((500_000..=600_000).contains(&retry_ms), "{answer}");
     assert!(message.starts_with("calls to pay are rejected") && message.contains("local breaker"), "{answer}");
     assert_eq!([application.ask("state pay"), application.call("search", "ok")], ["open", "ok"]);
-    application.until_state(&hung.to_string(), "open");
 
     let agent = plan.start();
     wait_for("the agent to decide", || (application.call("pay", "ok") == "ok").then_some(()));
@@ -42,7 +55,7 @@ pub(crate) fn the_local_breaker_decides_only_while_no_agent_answers(language: La
     agent.signal(Signal::STOP);
     let answer = wait_for("a rejection", || Some(application.call("pay", "fail")).filter(|answer| answer != "failed"));
     assert!(answer.contains("local breaker"), "{answer}");
-    assert_eq!(application.call(&hung.to_string(), "ok"), "ok", "the earlier state is discarded");
+    assert_eq!(application.call(&hung.address.to_string(), "ok"), "ok", "the earlier state is discarded");
     agent.signal(Signal::CONT);
     wait_for("the agent to decide again", || (application.call("pay", "ok") == "ok").then_some(()));
 }
@@ -73,50 +86,61 @@ pub(crate) fn the_local_breaker_allows_one_probe_after_each_wait(language: Langu
 
     shapes.iter().for_each(|command| until(application, command, "200"));
 
-    until(application, "call pay cancelled 1", "failed");
-    assert_eq!(application.call("pay,pay", "twice"), "ok", "the slot is free, and the guards share it");
+    let cancelled_after = wait_for("a cancelled probe", || {
+        let began = Instant::now();
+        (application.call("pay", "cancelled") == "failed").then(|| began.elapsed())
+    });
+    // The slot is free, and the guards share it. Only a probe that has hung may open the breaker again.
+    let has_reopened = application.call("pay,pay", "twice") != "ok";
+    assert!(!has_reopened || cancelled_after >= HANG_MIN, "{cancelled_after:?}");
+    until(application, "call pay,pay twice 1", "ok");
     until(application, "call stuck ignored 1", "failed");
     assert_eq!([application.ask("burst pay 10"), application.ask("burst stuck 10")], ["10", "10"]);
 
     let mut changes = Vec::new();
     while changes.last().is_none_or(|last: &String| !last.ends_with(">closed")) {
-        let events = application.events();
+        let events = application.events(1);
         changes.extend(
             events.split(' ').filter_map(|of| of.strip_prefix("pay:")).filter(|of| of.contains('>')).map(str::to_owned),
         );
     }
-    assert_eq!(changes, ["closed>open", "open>half_open", "half_open>open", "open>half_open", "half_open>closed"]);
+    let failed_probes = "half_open>open open>half_open ".repeat(1 + usize::from(has_reopened));
+    assert_eq!(changes.join(" "), format!("closed>open open>half_open {failed_probes}half_open>closed"));
 }
 
 pub(crate) fn an_abandoned_call_counts_only_if_the_service_seems_to_hang(language: Language) {
     let (folder, service) = (Folder::new(), Service::start());
     let application =
         &mut Application::with_local_breaker(language, &folder.join("none.sock"), Duration::from_secs(600));
-    let name = &service.address.to_string();
-    let abandon = |application: &mut Application, ms: u32| {
-        let before = service.requests();
-        for _ in 0..5 {
-            application.ask(&format!("impatient http://{name}/silent {ms}"));
-        }
-        wait_for("the requests", || (service.requests() == before + 5).then_some(()));
+    let hold_five = |application: &mut Application, name: &str| {
+        application.ask(&format!("work 5 cancellable guard:{name}:0"));
+        application.until("the calls", |now| now.held == 5);
     };
-    let state_afterwards = |application: &mut Application| {
-        wait_for("the callers to give up", || service.is_idle().then_some(()));
+    let state_after_abandoning = |application: &mut Application, name: &str| {
+        application.ask("cancel");
+        application.until_ended(5);
         application.ask(&format!("state {name}"))
     };
-    // The first requests load code.
-    assert_eq!(application.ask(&format!("fan-out http://{name}/ok plain")), "200");
 
-    application.ask(&format!("burst {name} 1"));
-    abandon(application, 1_000);
-    application.call(name, "ok");
-    assert_eq!(state_afterwards(application), "closed", "another call was answered meanwhile");
+    application.ask("burst slow 1");
+    hold_five(application, "busy");
+    thread::sleep(HANG_MAX);
+    application.call("busy", "ok");
+    assert_eq!(state_after_abandoning(application, "busy"), "closed", "another call was answered meanwhile");
 
     application.ask("release");
-    abandon(application, 500);
-    assert_eq!(state_afterwards(application), "closed", "the last answer took a second");
+    let began = Instant::now();
+    hold_five(application, "slow");
+    thread::sleep(2 * HANG_MIN);
+    let state = state_after_abandoning(application, "slow");
+    assert!(state == "closed" || began.elapsed() >= HANG_MAX, "the last answer took a second");
 
-    assert_eq!(application.call(name, "ok"), "ok");
-    abandon(application, 500);
-    application.until_state(name, "open");
+    assert_eq!(application.call("hung", "ok"), "ok");
+    hold_five(application, "hung");
+    thread::sleep(HANG_MAX);
+    assert_eq!(state_after_abandoning(application, "hung"), "open");
+
+    // These requests are given up before the longest time, which a quick answer must lower.
+    assert_eq!(application.call(&service.address.to_string(), "ok"), "ok");
+    abandon_until_open(application, &service);
 }

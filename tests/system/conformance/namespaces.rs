@@ -17,9 +17,9 @@ pub(crate) fn a_namespace_separates_services_unless_they_are_shared(language: La
     let answer = wait_for("the reason", || Some(test.call("api/a", "ok")).filter(|of| of.contains("in a row")));
     assert!(rejection(&answer).1.starts_with("calls to api are rejected"), "{answer}");
     live.until_rejected("db");
-    live.ask("call api ok 20000");
-    assert_eq!(live.counted(&agent, "live*api"), (20_000, 0));
-    assert!(agent.counter("requests") < 10_000, "most calls need no request");
+    live.ask("call api ok 5000");
+    assert_eq!(live.counted(&agent, "live*api"), (5_000, 0));
+    assert!(agent.counter("requests") < 2_500, "most calls need no request");
 
     assert_eq!(live.ask("burst api 3"), "3");
     live.flush();

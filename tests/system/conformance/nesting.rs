@@ -34,8 +34,7 @@ pub(crate) fn nested_guards_share_a_slot(language: Language) {
 pub(crate) fn nested_guards_share_a_probe(language: Language) {
     let (agent, mut application) = start(language, "recovery_timeout: 500ms");
     for (service, names) in [("pay", "pay,pay"), ("cart", "cart,cart/a"), ("mail", "mail/a,mail")] {
-        application.ask(&format!("call {service} fail 10"));
-        assert_ne!(application.status(&agent, service).state, State::Closed);
+        application.trip(&agent, service);
         wait_for(names, || {
             application.ask(&format!("call {names} twice 5"));
             (agent.service(service).state == State::Closed).then_some(())
@@ -54,7 +53,7 @@ pub(crate) fn wrapped_errors_keep_their_meaning(language: Language) {
 }
 
 pub(crate) fn a_trip_does_not_interrupt_a_transaction_but_ends_a_failing_loop(language: Language) {
-    let (agent, mut application) = start(language, "failure_threshold: 3, recovery_timeout: 1m");
+    let (agent, mut application) = start(language, "failure_threshold: 3");
     assert_eq!(application.ask("transaction orders 5"), "ok");
     assert_eq!(application.status(&agent, "orders").state, State::Open);
     rejection(&application.call("orders", "ok"));

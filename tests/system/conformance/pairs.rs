@@ -225,8 +225,9 @@ impl<'t> Trial<'t> {
             "max_concurrent" => self.has(Cap),
             "pool_full" => self.has(Workers),
             "waiting_turn" => self.has(Wait),
-            // On a busy machine, the agent can answer late.
-            "unconfirmed" => true,
+            // The agent limits a hang that lasts for seconds.
+            "calls_overdue" => true,
+            "unconfirmed" => self.has(Restart) || self.has(Close),
             code => codes.contains(&code),
         }
     }

@@ -34,8 +34,8 @@ pub(crate) fn waiting_calls_keep_to_the_rate_limit(language: Language) {
     let (agent, mut application) = start(language, "rate_limit: {calls: 20, per: 1s}");
     application.flush();
     let began = Instant::now();
-    application.ask("queue pay 30 60000");
-    assert_eq!(results(&mut application, 30), ["60000"; 30].join(" "));
+    application.ask("queue pay 30 600000");
+    assert_eq!(results(&mut application, 30), ["600000"; 30].join(" "));
     assert!(began.elapsed() >= Duration::from_millis(1_400), "{:?}", began.elapsed());
     assert_eq!(application.status(&agent, "pay").rejected, 0);
 }

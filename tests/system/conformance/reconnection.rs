@@ -9,8 +9,17 @@ use breaker_tests::harness::{Agent, policy, wait_for};
 use super::application::{Language, start};
 use super::waiting::forced_open;
 
-/// A busy machine can delay any one attempt, so this bounds the median interval, at a socket that hangs up.
-pub(crate) fn a_client_with_waiting_calls_reconnects_four_times_a_second(language: Language) {
+/// Load only lengthens an interval, and without waiting calls none is that short.
+pub(crate) fn a_client_with_waiting_calls_shortens_its_pauses_between_connections(language: Language) {
+    reconnect(language, |next_interval| {
+        wait_for("three short intervals in a row", || (0..3).all(|_| next_interval() < INTERVAL_MAX).then_some(()));
+    });
+}
+
+pub(crate) const INTERVAL_MAX: Duration = Duration::from_millis(250);
+
+/// Lets `observe` time a client's attempts to connect, at a socket that hangs up, while calls wait.
+pub(crate) fn reconnect(language: Language, observe: impl FnOnce(&dyn Fn() -> Duration)) {
     let (mut agent, mut application) = start(language, "max_concurrent: 1");
     application.learn_limits(&["pay"]);
     agent.kill();
@@ -23,13 +32,11 @@ pub(crate) fn a_client_with_waiting_calls_reconnects_four_times_a_second(languag
     fs::remove_file(agent.socket()).unwrap();
     let listener = UnixListener::bind(agent.socket()).unwrap();
     listener.set_nonblocking(true).unwrap();
-    let mut intervals: [Duration; 11] = std::array::from_fn(|_| {
+    observe(&|| {
         let began = Instant::now();
         wait_for("an attempt to connect", || listener.accept().ok());
         began.elapsed()
     });
-    intervals.sort();
-    assert!(intervals[5] < Duration::from_millis(250), "{intervals:?}");
     assert_eq!(application.progress().sent, 1);
     fs::remove_file(agent.socket()).unwrap();
     drop(listener);

@@ -22,7 +22,7 @@ const SHAPES: [(&str, usize); 6] = [
 ];
 
 /// The default policy, which probes early.
-const DEFAULTS: &str = "circuit_breaker: {}";
+pub(crate) const DEFAULTS: &str = "circuit_breaker: {}";
 /// The streams that are opened before any ordinary request. They are more than a service has probes.
 const STREAMS: usize = 5;
 /// A service has recovered once this many rounds in a row have succeeded on all hosts.
@@ -31,8 +31,8 @@ const GOOD_ROUNDS: usize = 5;
 const ROUNDS_MIN: usize = 80;
 /// The shortest round. It sets the rate of the calls.
 const ROUND: Duration = Duration::from_millis(50);
-/// Several times what recovery takes. It is counted in rounds, so that a busy machine gets more time.
-const ROUNDS_MAX: usize = 400;
+/// Only ends a case that fails. A ramp rises slowly while a busy machine delays the responses.
+const DEADLINE: Duration = Duration::from_secs(300);
 /// The probes of an outage begin with short gaps.
 const FIRST_PROBES: u64 = 12;
 /// After that, a cluster trip has one probe each 0.4 s, and each of three hosts may add one each 2 s.
@@ -46,7 +46,8 @@ pub(crate) fn only_healthy_services_recover_on_three_agents(language: Language) 
     only_healthy_services_recover(language, &Cluster::start(3, DEFAULTS).agents);
 }
 
-fn only_healthy_services_recover(language: Language, agents: &[Agent]) {
+/// Returns the rounds of calls that the recovery took.
+pub(crate) fn only_healthy_services_recover(language: Language, agents: &[Agent]) -> usize {
     let mut hosts: Vec<_> = agents.iter().map(|agent| Application::start(language, &agent.socket())).collect();
     let (silent, stalled) = (Service::start(), Service::start());
     let hanging = [(&silent, "impatient URL/silent 300"), (&stalled, "impatient URL/stalled 2000")];
@@ -55,21 +56,30 @@ fn only_healthy_services_recover(language: Language, agents: &[Agent]) {
 
     // A first call loads code, which would use up the time of an impatient one.
     assert!(Service::start().call(&mut hosts, "fan-out URL/ok guarded", "200"));
-    for _ in 0..12 {
-        stalled.call(&mut hosts, hanging[1].1, "ok");
-    }
+    let stall = |hosts: &mut [Application]| (0..12).for_each(|_| _ = stalled.call(hosts, hanging[1].1, "ok"));
+    stall(&mut hosts);
+    let mut stalled_at = Instant::now();
     for service in waiting.iter().map(|(service, ..)| service).chain([&silent]) {
-        service.fail_until_rejected(&mut hosts);
+        service.fail_until_tripped(&mut hosts, agents);
     }
-    wait_for("stalled bodies to trip", || stalled.is_protected(agents).then_some(()));
+    wait_for("stalled bodies to trip", || {
+        let is_protected = stalled.is_protected(agents);
+        // A busy process can give a request up before its body stalls.
+        if !is_protected && stalled_at.elapsed() > Duration::from_secs(5) {
+            stall(&mut hosts);
+            stalled_at = Instant::now();
+        }
+        is_protected.then_some(())
+    });
     stalled.requests.store(0, Ordering::SeqCst);
 
     let (began, mut rounds) = (Instant::now(), 0);
-    while !waiting.is_empty() || rounds < ROUNDS_MIN {
+    while !waiting.is_empty() || rounds < ROUNDS_MIN || hanging.iter().any(|(service, _)| service.requests() == 0) {
+        assert!(!waiting.is_empty() || began.elapsed() < DEADLINE, "a hanging service gets no probe");
         let round = Instant::now();
         waiting.retain_mut(|(service, shape, requests, good_rounds)| {
             let before = service.requests();
-            assert!(rounds < ROUNDS_MAX, "`{shape}`: {before} requests, {:?}", service.states(agents));
+            assert!(began.elapsed() < DEADLINE, "`{shape}`: {before} requests, {:?}", service.states(agents));
             let command = if shape.starts_with("hold") && before >= STREAMS { "get URL/ok" } else { shape };
             let is_good =
                 service.call(&mut hosts, command, "200") && service.requests() - before >= *requests * hosts.len();
@@ -85,7 +95,8 @@ fn only_healthy_services_recover(language: Language, agents: &[Agent]) {
     for (service, command) in hanging {
         let (arrived, calls) = (service.requests(), rounds * hosts.len());
         let probes = FIRST_PROBES + PROBES_PER_SECOND * began.elapsed().as_secs();
-        assert!((1..=probes).contains(&(arrived as u64)), "`{command}`: {arrived} of {calls} calls, limit {probes}");
+        assert!(arrived as u64 <= probes, "`{command}`: {arrived} of {calls} calls, limit {probes}");
         assert!(service.is_protected(agents), "`{command}`: {:?}", service.states(agents));
     }
+    rounds
 }

@@ -41,8 +41,7 @@ pub(crate) fn neither_a_probe_nor_a_rejection_is_retried(language: Language) {
     let agent = Agent::alone(&policy("recovery_timeout: 300ms"));
     let (application, service) = (&mut Application::connected(language, &agent), Service::start());
     let name = service.address.to_string();
-    application.ask(&format!("call {name} fail 10"));
-    application.flush();
+    application.trip(&agent, &name);
     let probe = wait_for("a probe", || Some(retry(application, &service, "status/503", 3)).filter(|of| of.1 > 0));
     assert_eq!(probe, ("503".to_owned(), 1));
 

@@ -18,18 +18,13 @@ pub(crate) struct Service {
     pub(crate) address: SocketAddr,
     is_down: AtomicBool,
     pub(crate) requests: AtomicUsize,
-    open_requests: AtomicUsize,
 }
 
 impl Service {
     pub(crate) fn start() -> Arc<Self> {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-        let service = Arc::new(Self {
-            address: listener.local_addr().unwrap(),
-            is_down: false.into(),
-            requests: 0.into(),
-            open_requests: 0.into(),
-        });
+        let service =
+            Arc::new(Self { address: listener.local_addr().unwrap(), is_down: false.into(), requests: 0.into() });
         let server = Arc::clone(&service);
         thread::spawn(move || {
             for stream in listener.incoming().flatten() {
@@ -44,7 +39,6 @@ impl Service {
         let mut lines = BufReader::new(stream).lines().map_while(Result::ok);
         let Some(request) = lines.next() else { return };
         lines.find(String::is_empty);
-        self.open_requests.fetch_add(1, Ordering::SeqCst);
         let is_down = self.is_down.load(Ordering::SeqCst);
         self.requests.fetch_add(usize::from(!is_down), Ordering::SeqCst);
         let chosen;
@@ -70,12 +64,6 @@ impl Service {
         stream.write_all(response.as_bytes()).ok();
         // The connection stays open until the caller closes it.
         lines.next();
-        self.open_requests.fetch_sub(1, Ordering::SeqCst);
-    }
-
-    /// Returns whether the callers have closed the connections of all requests.
-    pub(crate) fn is_idle(&self) -> bool {
-        self.open_requests.load(Ordering::SeqCst) == 0
     }
 
     pub(crate) fn requests(&self) -> usize {
@@ -97,9 +85,12 @@ impl Service {
         self.states(agents).iter().all(|state| matches!(state, State::Open | State::HalfOpen))
     }
 
-    pub(crate) fn fail_until_rejected(&self, hosts: &mut [Application]) {
+    pub(crate) fn fail_until_tripped(&self, hosts: &mut [Application], agents: &[Agent]) {
         self.is_down.store(true, Ordering::SeqCst);
-        wait_for("a trip", || self.call(hosts, "get URL/ok", "rejected").then_some(()));
+        // If the calls are slow, one of each round is a probe.
+        wait_for("a trip", || {
+            ((0..5).any(|_| self.call(hosts, "get URL/ok", "rejected")) || self.is_protected(agents)).then_some(())
+        });
         self.requests.store(0, Ordering::SeqCst);
         self.is_down.store(false, Ordering::SeqCst);
     }

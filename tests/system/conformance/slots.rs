@@ -66,7 +66,7 @@ pub(crate) fn a_rollback_uses_the_slot_and_is_not_rejected(language: Language) {
     let progress = application.until_ended(3);
     assert_eq!((progress.sent, progress.peak, progress.count("ok")), (6, 1, 3), "{progress:?}");
 
-    let (agent, mut application) = start(language, "failure_threshold: 3, recovery_timeout: 1m, max_concurrent: 1");
+    let (agent, mut application) = start(language, "failure_threshold: 3, max_concurrent: 1");
     application.flush();
     assert_eq!(application.ask("transaction pay 5"), "ok");
     assert_eq!(application.status(&agent, "pay").state, State::Open);

@@ -32,14 +32,14 @@ pub(crate) fn forced_open(language: Language, agent: Agent) -> (Agent, Applicati
 
 pub(crate) fn waiting_calls_are_shown_and_released_in_order(language: Language) {
     let (agent, mut application) = forced_open(language, Agent::alone(&policy("max_concurrent: 1")));
-    for (calls, wait_ms) in [(2, 63_000), (4, 60_000), (6, 66_000)] {
+    for (calls, wait_ms) in [(2, 630_000), (4, 600_000), (6, 660_000)] {
         application.ask(&format!("queue pay 2 {wait_ms}"));
         until_waiting(&agent, calls);
     }
     assert_eq!(application.ask("queued"), "-");
     assert_eq!(application.call("stock", "ok"), "ok");
     agent.ctl(&["force-close", "pay"]).well();
-    assert_eq!(results(&mut application, 6), "63000 63000 60000 60000 66000 66000");
+    assert_eq!(results(&mut application, 6), "630000 630000 600000 600000 660000 660000");
     let status = application.status(&agent, "pay");
     assert_eq!((status.granted, status.rejected), (6, 0));
 }
@@ -50,15 +50,17 @@ pub(crate) fn a_wait_that_runs_out_counts_as_one_rejection(language: Language) {
     application.ask("queue pay 3 1000");
     assert_eq!(results(&mut application, 3), "operator operator operator");
     assert!(began.elapsed() >= Duration::from_secs(1));
-    assert_eq!(application.status(&agent, "pay").rejected, 3);
+    let rejected = wait_for("the count", || Some(application.status(&agent, "pay").rejected).filter(|of| *of >= 3));
+    assert_eq!(rejected, 3);
 }
 
 pub(crate) fn waiting_calls_supply_the_probes(language: Language) {
-    let (agent, mut application) = start(language, "recovery_mode: adaptive");
+    let (agent, mut application) =
+        start(language, "recovery_mode: adaptive, recovery_timeout: 30s, adaptive_concurrency: on");
     application.flush();
     application.ask("call pay fail 10");
-    application.until_state("pay", "open");
-    application.ask("queue pay 12 60000");
+    wait_for("the trip", || application.ask("state pay").ends_with("open").then_some(()));
+    application.ask("queue pay 12 600000");
     assert_all_allowed(&mut application, 12);
     assert_eq!(application.status(&agent, "pay").rejected, 0);
 }
@@ -71,33 +73,39 @@ pub(crate) fn calls_wait_for_a_worker_and_for_a_slot(language: Language) {
         application.flush();
         assert_eq!(application.ask(&format!("burst {service} {room}")), room);
         let before = application.ask("queued");
-        application.ask(&format!("queue {service} 2 60000"));
+        application.ask(&format!("queue {service} 2 600000"));
         until_waiting(&agent, 2);
         assert_eq!(application.ask("queued"), before);
         application.ask("release");
         assert_all_allowed(&mut application, total);
         assert_eq!(application.status(&agent, service).rejected, 0);
     }
-    assert_eq!(application.log().matches("waiting calls hold").count(), 1, "{}", application.log());
+    assert_eq!(application.times_logged("waiting calls hold"), 1, "{}", application.log());
 }
 
 pub(crate) fn a_job_leaves_the_last_slot_to_another_process(language: Language) {
-    let (agent, mut job) = start(language, "max_concurrent: 1");
+    let (agent, mut job) = start(language, "max_concurrent: 1, adaptive_concurrency: on");
     let mut web = Application::connected(language, &agent);
     job.flush();
-    job.ask("queue pay 1 60000");
+    job.ask("queue pay 1 600000");
     assert_all_allowed(&mut job, 1);
-    wait_for("the slot", || (web.call("pay", "ok") == "ok").then_some(()));
-    web.flush();
-    job.ask("queue pay 1 500");
-    assert_eq!(results(&mut job, 2), "60000 waiting_turn");
-    job.ask("queue pay 1 60000");
-    assert_eq!(results(&mut job, 3), "60000 waiting_turn 60000");
+    let mut calls = 1;
+    let mut job_calls = |wait_ms: u32| {
+        job.ask(&format!("queue pay 1 {wait_ms}"));
+        calls += 1;
+        results(&mut job, calls).rsplit(' ').next().unwrap().to_owned()
+    };
+    // The slot is kept only for a short time after the other process's call.
+    wait_for("the job to leave the slot", || {
+        (web.call("pay", "ok") == "ok").then(|| web.flush())?;
+        (job_calls(500) == "waiting_turn").then_some(())
+    });
+    assert_eq!(job_calls(600_000), "600000");
 }
 
 pub(crate) fn waiting_calls_leave_gradually_without_an_agent(language: Language) {
     let (agent, mut application) = forced_open(language, Agent::alone(&policy("")));
-    application.ask("queue pay 30 60000");
+    application.ask("queue pay 30 600000");
     until_waiting(&agent, 30);
     let began = Instant::now();
     agent.signal(Signal::KILL);

@@ -1,18 +1,25 @@
 //! The reserve of the application's worker pool. Of eight workers a service gets six, and no trial calls.
 
+use std::io::{BufRead, BufReader, Read, Write};
+use std::os::unix::net::UnixStream;
 use std::process::Stdio;
+use std::thread;
 use std::time::{Duration, Instant};
 
 use breaker_client::State;
 use breaker_tests::harness::{Agent, Folder, policy, wait_for};
 use rustix::process::Signal;
 
-use super::application::{Application, Language, rejection};
+use super::application::{Application, FINITE_DEADLINE, Language, rejection};
 use super::service::Service;
 
-fn start(language: Language, config: &str, workers: &str, services: &[&str]) -> (Agent, Application) {
-    let agent = Agent::alone(config);
-    let mut application = Application::with_workers(language, &agent.socket(), workers);
+pub(crate) fn start(language: Language, config: &str, workers: &str, services: &[&str]) -> (Agent, Application) {
+    start_with(language, Agent::alone(config), workers, services)
+}
+
+fn start_with(language: Language, agent: Agent, workers: &str, services: &[&str]) -> (Agent, Application) {
+    let variables = [("BREAKERD_WORKERS", workers), FINITE_DEADLINE];
+    let mut application = Application::with_variables(language, &agent.socket(), &variables);
     application.flush();
     for service in services {
         application.ask(&format!("call {service} ok 200"));
@@ -21,7 +28,16 @@ fn start(language: Language, config: &str, workers: &str, services: &[&str]) -> 
     (agent, application)
 }
 
-fn assert_hang_stops_at_the_share(application: &mut Application) {
+/// Reports a service's usual latency, as an earlier process would. Calls then wait four times as long for a worker.
+pub(crate) fn teach_latency(agent: &Agent, service: &str, latency: Duration) {
+    let mut stream = UnixStream::connect(agent.socket()).unwrap();
+    stream.write_all(b"BRKD\x02\x80\x02\x80").unwrap();
+    stream.read_exact(&mut [0; 8]).unwrap();
+    writeln!(stream, "pool\t{service}\t8\toption\t0\t0\t0\t0\t0\t3000\t{}\t0\nsync", latency.as_micros()).unwrap();
+    assert!(BufReader::new(stream).lines().any(|line| line.unwrap() == "synced"));
+}
+
+pub(crate) fn assert_hang_stops_at_the_share(application: &mut Application) {
     assert_eq!(application.ask("burst pay 8"), "6");
     let answer = application.call("pay", "ok");
     let (retry_ms, message) = rejection(&answer);
@@ -46,6 +62,7 @@ pub(crate) fn hanging_services_leave_a_worker_for_others(language: Language) {
     assert_eq!((status.state, status.window.failed), (State::Closed, 0));
 
     application.ask("release");
+    application.until_room_for(6);
     assert_eq!(application.ask("burst pay 6"), "6");
     agent.ctl(&["disable", "pay"]).well();
     wait_for("the rule to be off", || (application.ask("burst pay 2") == "2").then_some(()));
@@ -54,15 +71,13 @@ pub(crate) fn hanging_services_leave_a_worker_for_others(language: Language) {
 pub(crate) fn a_pool_that_a_drill_has_filled_rejects_in_its_name(language: Language) {
     let (agent, mut application) = start(language, "drills: on", "8", &["pay"]);
     let mut drill =
-        agent.ctl_command(&["drill", "pay", "--delay", "2s", "--for", "1m"]).stderr(Stdio::null()).spawn().unwrap();
-    // The pool learns no latency from a cancelled call.
-    wait_for("the drill to delay a call", || {
-        let began = Instant::now();
-        application.call("pay", "cancelled");
-        (began.elapsed() >= Duration::from_millis(1_900)).then_some(())
-    });
-    assert_eq!(application.ask("burst pay 6"), "6");
-    let answer = application.call("pay", "ok");
+        agent.ctl_command(&["drill", "pay", "--delay", "30s", "--for", "10m"]).stderr(Stdio::null()).spawn().unwrap();
+    wait_for("the drill", || agent.ctl(&["status", "pay"]).out.contains("drill").then_some(()));
+    application.flush();
+    // Six calls spend the delay, and the seventh finds the pool full.
+    application.work(7, "guard:pay:0");
+    application.until_ended(1);
+    let answer = wait_for("the drill's name", || Some(application.call("pay", "ok")).filter(|of| of.contains("drill")));
     drill.kill().unwrap();
     drill.wait().unwrap();
     assert!(rejection(&answer).1.contains("drill in progress: slow calls hold 6 of 8 workers"), "{answer}");
@@ -71,7 +86,7 @@ pub(crate) fn a_pool_that_a_drill_has_filled_rejects_in_its_name(language: Langu
 pub(crate) fn every_ending_of_a_call_frees_its_worker(language: Language) {
     let config = "drills: on\nservices: {shadowed: {circuit_breaker: {enforce: 0%}}}";
     let (agent, mut application) = start(language, config, "8", &["pay", "drilled"]);
-    let mut drill = agent.ctl_command(&["drill", "drilled", "--for", "1m"]).stderr(Stdio::null()).spawn().unwrap();
+    let mut drill = agent.ctl_command(&["drill", "drilled", "--for", "10m"]).stderr(Stdio::null()).spawn().unwrap();
     application.until_rejected("drilled");
     for names in ["drilled", "page,drilled", "shadowed", "stock", "cart,cart/a", "page,search"] {
         for action in ["ok", "ignored", "cancelled", "twice", "spoil", "timeout", "fail"] {
@@ -84,10 +99,10 @@ pub(crate) fn every_ending_of_a_call_frees_its_worker(language: Language) {
 }
 
 pub(crate) fn slowness_rejects_nothing_while_the_pool_has_room(language: Language) {
-    let (agent, mut application) = start(language, &policy(""), "32", &["pay"]);
+    let (_agent, mut application) = start(language, &policy(""), "32", &["pay"]);
     assert_eq!(application.ask("burst pay 18"), "18");
-    let began = agent.status().agent.up_ms;
-    wait_for("the calls to be overdue", || (agent.status().agent.up_ms > began + 1_500).then_some(()));
+    // The calls become overdue.
+    thread::sleep(Duration::from_millis(1_500));
     assert_eq!(application.call("pay", "ok"), "ok");
     application.flush();
     assert_eq!(application.ask("burst pay 5"), "5");
@@ -101,7 +116,10 @@ pub(crate) fn all_names_share_the_workers_of_their_service(language: Language) {
 }
 
 pub(crate) fn more_calls_than_workers_are_a_fan_out(language: Language) {
-    let (_agent, mut application) = start(language, &policy(""), "8", &["pay", "stock"]);
+    // The calls must arrive before the first ones have waited in vain.
+    let agent = Agent::alone(&policy(""));
+    teach_latency(&agent, "pay", Duration::from_secs(1));
+    let (_agent, mut application) = start_with(language, agent, "8", &["pay", "stock"]);
     assert_eq!(["pay 20", "stock 4"].map(|calls| application.ask(&format!("burst {calls}"))), ["20", "4"]);
     application.ask("release");
     application.ask("call pay ok 30");
@@ -112,8 +130,7 @@ pub(crate) fn requests_with_parallel_calls_stop_at_the_share(language: Language)
     let (agent, mut application) = start(language, &policy(""), "8", &["pay", "stock"]);
     assert_eq!(application.ask("requests pay 8 3 0 scoped"), "18");
     assert!(rejection(&application.call("pay", "ok")).1.contains("slow calls hold 6 of 8 workers"));
-    let reason = wait_for("the report", || application.status(&agent, "pay").reason);
-    assert!(reason.text.contains("6 of 8 workers"), "{reason:?}");
+    wait_for("the report", || application.status(&agent, "pay").reason.filter(|of| of.text.contains("6 of 8 workers")));
     assert_eq!(application.call("stock", "ok"), "ok");
 }
 
@@ -138,9 +155,11 @@ pub(crate) fn slow_parallel_calls_beside_another_name_wait_for_their_first_answe
     assert_eq!(application.ask("requests db/orders 4 4 1500 scoped"), "16");
 }
 
-pub(crate) fn a_burst_of_slow_calls_that_answer_loses_nothing(language: Language) {
+pub(crate) fn a_burst_of_calls_that_answer_within_their_wait_loses_nothing(language: Language) {
     for scope in ["plain", "scoped"] {
-        let (_agent, mut application) = start(language, &policy(""), "10", &["db/orders", "db/products"]);
+        let agent = Agent::alone(&policy(""));
+        teach_latency(&agent, "db", Duration::from_mins(15));
+        let (_agent, mut application) = start_with(language, agent, "10", &["db/orders", "db/products"]);
         assert_eq!(application.ask(&format!("requests db/orders 60 1 350 {scope}")), "60", "{scope}");
     }
 }
@@ -148,33 +167,57 @@ pub(crate) fn a_burst_of_slow_calls_that_answer_loses_nothing(language: Language
 pub(crate) fn a_new_process_starts_from_what_the_agent_knows(language: Language) {
     let (agent, _earlier) = start(language, &policy(""), "8", &["pay"]);
     let mut application = Application::with_workers(language, &agent.socket(), "8");
-    application.call("stock", "ok");
+    // This fetches what the agent knows, for which a burst would wait only briefly. A cancelled call teaches nothing.
+    application.flush();
+    application.call("pay", "cancelled");
     application.flush();
     assert_hang_stops_at_the_share(&mut application);
 }
 
-pub(crate) fn without_a_size_calls_wait_through_a_pause_and_are_rejected_in_a_hang(language: Language) {
-    let (agent, mut first) = start(language, &policy(""), "", &[]);
-    let mut second = Application::with_workers(language, &agent.socket(), "");
-    for (service, is_pause) in [("paused", true), ("hanging", false)] {
-        for application in [&mut first, &mut second] {
-            application.ask(&format!("call {service} ok 15"));
-            application.flush();
-        }
-        assert_eq!(first.ask(&format!("burst {service} 18")), "18");
-        wait_for("the limit", || first.status(&agent, service).reason);
-        second.flush();
-        let allowed = std::thread::scope(|scope| {
-            let burst = scope.spawn(|| second.ask(&format!("burst {service} 10")));
-            wait_for("a probe", || (first.status(&agent, service).in_flight > 18).then_some(()));
-            if is_pause {
-                first.ask("release");
-            }
-            burst.join().unwrap().parse::<u64>().unwrap()
-        });
-        assert!(if is_pause { allowed == 10 } else { allowed <= 4 }, "{service}: {allowed}");
-        assert_eq!(second.status(&agent, service).rejected, 10 - allowed);
+/// Starts two processes that know no size, and lets the first one's calls to `pay` hang until the agent limits them.
+/// Also returns when those began.
+pub(crate) fn hang_without_a_size(language: Language) -> (Agent, [Application; 2], Instant) {
+    let (agent, first) = start(language, &policy(""), "", &[]);
+    let mut applications = [first, Application::with_workers(language, &agent.socket(), "")];
+    for application in &mut applications {
+        application.flush();
+        application.ask("call pay ok 15");
+        application.flush();
     }
+    let began = Instant::now();
+    applications[0].ask("burst pay 18");
+    wait_for("the limit", || applications[0].status(&agent, "pay").reason);
+    applications[1].flush();
+    (agent, applications, began)
+}
+
+pub(crate) fn without_a_size_calls_wait_through_a_pause(language: Language) {
+    let (agent, [mut first, mut second], began) = hang_without_a_size(language);
+    let hanging = first.status(&agent, "pay").in_flight;
+    second.send("burst pay 10");
+    wait_for("a probe, or the end of the pause", || {
+        let status = first.status(&agent, "pay");
+        (status.in_flight > hanging || status.rejected > 0).then_some(())
+    });
+    first.ask("release");
+    first.flush();
+    let pause = began.elapsed();
+    let allowed: u64 = second.receive("burst pay 10").parse().unwrap();
+    // The agent rejects calls only once a hang is about 3 s old.
+    assert!(allowed == 10 || pause >= Duration::from_millis(2_500), "{allowed} after {pause:?}");
+    assert_eq!(second.status(&agent, "pay").rejected, 10 - allowed);
+}
+
+pub(crate) fn without_a_size_calls_are_rejected_in_a_hang(language: Language) {
+    let (agent, [_first, mut second], _) = hang_without_a_size(language);
+    // The agent suspends its limit while a process reports that it runs late.
+    let mut rejected = 0;
+    wait_for("most calls of a burst to be rejected", || {
+        let allowed: u64 = second.ask("burst pay 10").parse().unwrap();
+        rejected += 10 - allowed;
+        (allowed <= 4).then_some(())
+    });
+    assert_eq!(second.status(&agent, "pay").rejected, rejected);
 }
 
 pub(crate) fn a_batch_that_usually_fills_the_pool_loses_nothing(language: Language) {

@@ -103,8 +103,6 @@ pub(crate) fn waiting(agent: &Agent) -> usize {
 
 pub(crate) fn until_idle(agent: &Agent) {
     wait_for("no call to be in flight or waiting", || {
-        // Each look starts a process.
-        thread::sleep(Duration::from_millis(50));
         (waiting(agent) == 0 && agent.service("pay").in_flight == 0).then_some(())
     });
 }

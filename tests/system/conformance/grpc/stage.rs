@@ -2,11 +2,11 @@
 
 use std::process::Command;
 
-use breaker_tests::harness::{Agent, library_program, policy, wait_for};
+use breaker_tests::harness::{Agent, library_program, wait_for};
 use breaker_tests::tidy::root;
 
 use super::server::Server;
-use crate::application::Application;
+use crate::application::{Application, java, node, python, timeless_policy};
 
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Adapter {
@@ -21,14 +21,14 @@ impl Adapter {
     fn command(self) -> Command {
         let mut command = match self {
             Self::Go => Command::new(library_program("conformance-grpc-go")),
-            Self::Python | Self::PythonAio => Command::new("python3"),
-            Self::Node => Command::new("node"),
-            Self::Java => Command::new("java"),
+            Self::Python | Self::PythonAio => python(),
+            Self::Node => node(),
+            Self::Java => java(),
         };
         match self {
             Self::Go => &mut command,
             Self::Python | Self::PythonAio => command
-                .args(["-B", "-m", "tests.grpc_conformance"])
+                .args(["-m", "tests.grpc_conformance"])
                 .args(matches!(self, Self::PythonAio).then_some("aio"))
                 .current_dir(root().join("client/python")),
             Self::Node => command.arg(root().join("client/node/test/grpc-conformance.mjs")),
@@ -57,8 +57,8 @@ pub(super) struct Stage {
 impl Stage {
     /// Returns once the application has reached both the agent and the server. The keys are those of the policy.
     pub(super) fn start(adapter: Adapter, keys: &str) -> Self {
-        let agent = Agent::alone(&policy(&format!("sliding_window: {{size: 10m}}, {keys}")));
-        let application = Application::run(adapter.command(), &agent.socket(), ("OTEL_SERVICE_NAME", ""));
+        let agent = Agent::alone(&timeless_policy(keys));
+        let application = Application::run(adapter.command(), &agent.socket(), &[("OTEL_SERVICE_NAME", "")]);
         let mut stage = Self { application, agent, server: Server::start() };
         assert_eq!(stage.call("warm.Server", "bidi", PLAIN, "reply,0"), "0 1 -");
         stage.force_open("warm.Agent");
@@ -90,18 +90,18 @@ impl Stage {
         self.application.ask(&format!("call 127.0.0.1:{port} {method} unary 0 0 0 {steps}"))
     }
 
-    /// Waits for a service's first outcome, and returns all of them, such as `success 2`.
-    pub(super) fn outcomes(&self, service: &str) -> String {
+    /// Waits for the outcomes of this many calls to a service, and returns all of them, such as `success 2`.
+    pub(super) fn outcomes(&self, service: &str, calls: u32) -> String {
         let series = format!("breakerd_calls_total{{service=\"{service}\",outcome=\"");
-        wait_for(&format!("an outcome of {service}"), || {
+        wait_for(&format!("{calls} outcomes of {service}"), || {
             let metrics = self.agent.http_socket().get("/metrics").send().body;
             let counts = metrics.lines().filter_map(|line| line.strip_prefix(&series)?.split_once("\"} "));
             let seen: Vec<_> = counts
                 .map(|(outcome, calls)| (outcome, calls.parse::<f64>().unwrap()))
                 .filter(|(_, calls)| *calls > 0.0)
-                .map(|(outcome, calls)| format!("{outcome} {calls}"))
                 .collect();
-            (!seen.is_empty()).then(|| seen.join(", "))
+            let is_complete = seen.iter().map(|(_, calls)| calls).sum::<f64>() >= calls.into();
+            is_complete.then(|| Vec::from_iter(seen.iter().map(|(of, calls)| format!("{of} {calls}"))).join(", "))
         })
     }
 }
