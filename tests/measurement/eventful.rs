@@ -1,5 +1,7 @@
 //! Two eventful minutes on real agents: each event must show on a host that calls nothing, and in the end every view
 //! and metric must agree with the callers' own log.
+//!
+//! `agent/src/views/tests.rs` checks the verdicts without a clock, and `system/cluster/totals.rs` the numbers.
 
 use std::collections::BTreeMap;
 use std::sync::Mutex;

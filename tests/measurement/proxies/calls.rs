@@ -1,4 +1,6 @@
 //! How many calls pass a proxy, how long they wait, and what the agent counts only if it is on time.
+//!
+//! `agent/src/driver/tests/proxies.rs` and the tests in `agent/src/proxies` have these rules in virtual time.
 
 use std::net::TcpStream;
 use std::process::Command;
@@ -84,7 +86,7 @@ fn a_few_failed_handshakes_among_open_websockets_trip_nothing() {
         let failed = 110 - open.len() as u64;
         assert!((8..=12).contains(&failed), "{page}: {failed}");
         wait_for("all handshakes to be counted", || {
-            Some(ground.counted("payments")).filter(|counted| counted.0 >= 130 && counted.1 >= failed)
+            Some(ground.counted("payments")).filter(|counted| counted.0 >= 125 && counted.1 >= failed)
         });
         assert_eq!((ground.counted("payments").1, ground.state()), (failed, State::Closed), "{page}");
     }

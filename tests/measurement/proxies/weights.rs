@@ -1,4 +1,6 @@
 //! An instance becomes 65 times slower, or fails. Its share of the calls follows, and no call is rejected.
+//!
+//! `agent/src/driver/tests/proxies/weights.rs` has these rules in virtual time.
 
 use std::net::SocketAddr;
 use std::process::Command;

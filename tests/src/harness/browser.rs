@@ -3,6 +3,7 @@
 use std::hash::{BuildHasher, RandomState};
 use std::net::TcpListener;
 use std::process::{Child, Command, Stdio};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
 use reqwest::Method;
 use reqwest::blocking::Client;
@@ -11,49 +12,45 @@ use serde_json::{Value, json};
 use super::folder::Folder;
 use super::wait::{PATIENCE, wait_for};
 
-/// A browser with one page; ended on drop.
+/// A test's turn at the browser. Chromium is expensive to start, so tests that run at the same time share one.
 #[derive(Debug)]
 pub struct Browser {
+    chromium: Arc<Chromium>,
+    _turn: MutexGuard<'static, ()>,
+}
+
+/// The processes; ended on drop.
+#[derive(Debug)]
+struct Chromium {
     driver: Child,
     http: Client,
     session: String,
-    _profile: Folder,
+    profile: Folder,
 }
 
 impl Browser {
-    /// Opens a page.
+    /// Waits for the browser, which then has one empty window. Other tests can hold it for long, so call this first.
     ///
     /// # Panics
     /// If there is no chromedriver or no Chromium, by their names.
-    pub fn open(url: &str) -> Self {
-        let port = free_port();
-        let mut command = Command::new("chromedriver");
-        command.arg(format!("--port={port}")).stdin(Stdio::null());
-        let driver = command.spawn().expect("chromedriver is missing: `apt-get install chromium-driver`");
-        let driver_url = format!("http://127.0.0.1:{port}");
-        let http = Client::builder().no_proxy().timeout(PATIENCE).build().expect("the settings are valid");
-        wait_for("chromedriver", || send(&http, &driver_url, Method::GET, &Value::Null));
-        let profile = Folder::new();
-        let mut args = vec![
-            "--headless=new".to_owned(),
-            "--disable-gpu".to_owned(),
-            "--disable-quic".to_owned(),
-            "--no-first-run".to_owned(),
-            "--disable-background-networking".to_owned(),
-            "--disable-sync".to_owned(),
-            "--disable-extensions".to_owned(),
-            "--disable-component-update".to_owned(),
-            format!("--user-data-dir={}", profile.join("profile").display()),
-        ];
-        // Chromium does not start as root with its sandbox.
-        if rustix::process::geteuid().is_root() {
-            args.push("--no-sandbox".to_owned());
+    pub fn take_turn() -> Self {
+        static RUNNING: Mutex<Weak<Chromium>> = Mutex::new(Weak::new());
+        static TURN: Mutex<()> = Mutex::new(());
+        let chromium = {
+            let mut running = RUNNING.lock().unwrap_or_else(PoisonError::into_inner);
+            let chromium = running.upgrade().unwrap_or_else(|| Arc::new(Chromium::start()));
+            *running = Arc::downgrade(&chromium);
+            chromium
+        };
+        let browser = Self { chromium, _turn: TURN.lock().unwrap_or_else(PoisonError::into_inner) };
+        let earlier =
+            browser.chromium.send(Method::GET, "/window/handles", &Value::Null).expect("chromedriver answers");
+        let window = browser.ask("window/new", &json!({"type": "window"}));
+        for handle in earlier.as_array().expect("a list of windows") {
+            browser.ask("window", &json!({"handle": handle}));
+            browser.chromium.send(Method::DELETE, "/window", &Value::Null).expect("chromedriver answers");
         }
-        let wanted = json!({"capabilities": {"alwaysMatch": {"goog:chromeOptions": {"args": args}}}});
-        let made = send(&http, &format!("{driver_url}/session"), Method::POST, &wanted).expect("chromedriver answers");
-        let id = made["sessionId"].as_str().unwrap_or_else(|| panic!("`apt-get install chromium`: {made}"));
-        let browser = Self { driver, http, session: format!("{driver_url}/session/{id}"), _profile: profile };
-        browser.ask("url", &json!({"url": url}));
+        browser.ask("window", &json!({"handle": window["handle"]}));
         browser
     }
 
@@ -67,7 +64,7 @@ impl Browser {
         self.ask("url", &json!({"url": url}));
     }
 
-    /// Loads another page in the same window.
+    /// Loads a page in the current window.
     ///
     /// # Panics
     /// If the page does not load.
@@ -93,17 +90,58 @@ impl Browser {
     }
 
     fn ask(&self, what: &str, body: &Value) -> Value {
-        let answer =
-            send(&self.http, &format!("{}/{what}", self.session), Method::POST, body).expect("chromedriver answers");
+        let answer = self.chromium.send(Method::POST, &format!("/{what}"), body).expect("chromedriver answers");
         assert!(answer.get("error").is_none(), "{answer}");
         answer
     }
 }
 
-impl Drop for Browser {
+impl Chromium {
+    fn start() -> Self {
+        let port = free_port();
+        let mut command = Command::new("chromedriver");
+        command.args([&format!("--port={port}"), "--silent"]).stdin(Stdio::null());
+        let driver = command.spawn().expect("chromedriver is missing: `apt-get install chromium-driver`");
+        let http = Client::builder().no_proxy().timeout(PATIENCE).build().expect("the settings are valid");
+        let session = format!("http://127.0.0.1:{port}/session");
+        let mut chromium = Self { driver, http, session, profile: Folder::new() };
+        wait_for("chromedriver", || chromium.send(Method::GET, "", &Value::Null));
+        let profile = format!("--user-data-dir={}", chromium.profile.join("profile").display());
+        let mut args = vec![
+            "--headless=new",
+            "--disable-gpu",
+            "--disable-quic",
+            "--no-first-run",
+            "--disable-background-networking",
+            "--disable-sync",
+            "--disable-extensions",
+            "--disable-component-update",
+            &profile,
+        ];
+        // Chromium does not start as root with its sandbox.
+        if rustix::process::geteuid().is_root() {
+            args.push("--no-sandbox");
+        }
+        let wanted = json!({"capabilities": {"alwaysMatch": {"goog:chromeOptions": {"args": args}}}});
+        let made = chromium.send(Method::POST, "", &wanted).expect("Chromium starts");
+        let id = made["sessionId"].as_str().unwrap_or_else(|| panic!("`apt-get install chromium`: {made}"));
+        chromium.session += &format!("/{id}");
+        chromium
+    }
+
+    /// The value of an answer; nothing if there is none.
+    fn send(&self, method: Method, path: &str, body: &Value) -> Option<Value> {
+        let body = if body.is_null() { String::new() } else { body.to_string() };
+        let answer =
+            self.http.request(method, format!("{}{path}", self.session)).body(body).send().ok()?.text().ok()?;
+        serde_json::from_str::<Value>(&answer).ok().map(|answer| answer.get("value").cloned().unwrap_or(answer))
+    }
+}
+
+impl Drop for Chromium {
     fn drop(&mut self) {
         // It takes the browser along.
-        let _ = send(&self.http, &self.session, Method::DELETE, &Value::Null);
+        let _ = self.send(Method::DELETE, "", &Value::Null);
         let _ = self.driver.kill();
         let _ = self.driver.wait();
     }
@@ -113,11 +151,4 @@ impl Drop for Browser {
 fn free_port() -> u16 {
     let mut below_ephemeral = std::iter::repeat_with(|| 20_000 + (RandomState::new().hash_one(()) % 12_000) as u16);
     below_ephemeral.find(|port| TcpListener::bind(("127.0.0.1", *port)).is_ok()).expect("the candidates never end")
-}
-
-/// The value of an answer; nothing if there is none.
-fn send(http: &Client, url: &str, method: Method, body: &Value) -> Option<Value> {
-    let body = if body.is_null() { String::new() } else { body.to_string() };
-    let answer = http.request(method, url).body(body).send().ok()?.text().ok()?;
-    serde_json::from_str::<Value>(&answer).ok().map(|answer| answer.get("value").cloned().unwrap_or(answer))
 }

@@ -32,7 +32,7 @@ fn with_page(node: &str, config: &str) -> Plan {
 
 /// An agent with a dashboard that calls nothing, and a peer.
 fn observer_and_caller() -> (Agent, Agent) {
-    let config = policy("recovery_timeout: 10m");
+    let config = policy("recovery_timeout: 1h");
     let observer = with_page("observer", &config).start();
     let caller = member("caller", None, &[observer.gossip_address()], &config).start();
     (observer, caller)
@@ -40,10 +40,11 @@ fn observer_and_caller() -> (Agent, Agent) {
 
 #[test]
 fn an_outage_elsewhere_is_explained_on_each_page_of_a_phone() {
+    let browser = Browser::take_turn();
     let (observer, mut caller) = observer_and_caller();
     let long = format!("pay/{}", "long".repeat(45));
     caller.report(&["pay/a", &long], &CallReport::success(), 20);
-    let browser = Browser::open(&observer.http());
+    browser.go(&observer.http());
     browser.be_phone(360);
     let fits = || assert_eq!(browser.run("return document.documentElement.scrollWidth"), 360);
     shows(&browser, "[data-service=pay]", &["healthy"]);
@@ -58,7 +59,7 @@ fn an_outage_elsewhere_is_explained_on_each_page_of_a_phone() {
     shows(&browser, "#lanes", &["caller", "open"]);
     shows(&browser, "#instances", &["pay/a", "parent pay is open"]);
     shows(&browser, "#events", &["opened: 10 failures in a row"]);
-    shows(&browser, "#policy", &["recovery_timeout: 10m"]);
+    shows(&browser, "#policy", &["recovery_timeout: 1h"]);
     shows(&browser, "#incidents", &["pay: HTTP 503, on 1 host, ongoing"]);
     has(&browser, "#charts canvas", 2);
     has(&browser, ".lane .open", 1);
@@ -75,9 +76,10 @@ fn an_outage_elsewhere_is_explained_on_each_page_of_a_phone() {
 
 #[test]
 fn an_ongoing_incident_counts_rejections_as_they_happen() {
-    let agent = with_page("a", &policy("recovery_timeout: 10m")).start();
+    let browser = Browser::take_turn();
+    let agent = with_page("a", &policy("recovery_timeout: 1h")).start();
     agent.report(&["pay"], &CallReport::failure("connect"), 10);
-    let browser = Browser::open(&agent.http());
+    browser.go(&agent.http());
     shows(&browser, "#incidents", &["ongoing", " 0 rejected"]);
     // The page's clock stands still, so the interval for ended incidents never passes.
     browser.run("const now = performance.now(); performance.now = () => now");
@@ -89,11 +91,12 @@ fn an_ongoing_incident_counts_rejections_as_they_happen() {
 
 #[test]
 fn a_limit_on_a_closed_breaker_is_shown_with_its_setting() {
+    let browser = Browser::take_turn();
     let observer = with_page("observer", "").start();
     let caller = member("caller", None, &[observer.gossip_address()], &policy("max_concurrent: 1")).start();
     caller.ctl(&["check", "pay"]).well();
     assert_eq!(caller.ctl(&["check", "pay"]).code, 10);
-    let browser = Browser::open(&observer.http());
+    browser.go(&observer.http());
     shows(&browser, "[data-service=pay]", &["pay"]);
     click(&browser, "[data-service=pay] a");
     shows(&browser, "#rejections", &["caller rejected 1 call to pay", "Limit: 1.", "max_concurrent: 1 (", ".yaml:"]);
@@ -103,11 +106,12 @@ fn a_limit_on_a_closed_breaker_is_shown_with_its_setting() {
 
 #[test]
 fn a_rate_limit_is_shown_with_its_use_and_the_hosts_that_differ() {
+    let browser = Browser::take_turn();
     let limit = |calls| policy(&format!("rate_limit: {{calls: {calls}, per: 1h}}"));
     let observer = with_page("observer", &limit(60)).start();
     let caller = member("caller", None, &[observer.gossip_address()], &limit(600)).start();
     caller.report(&["pay/a"], &CallReport::success(), 3);
-    let browser = Browser::open(&observer.http());
+    browser.go(&observer.http());
     shows(&browser, "[data-service=pay]", &["healthy", "rate limit 600 calls per 1h, 3 used"]);
     shows(&browser, "#notices", &["rate_limit differs for pay"]);
     click(&browser, "[data-service=pay] a");
@@ -117,11 +121,12 @@ fn a_rate_limit_is_shown_with_its_use_and_the_hosts_that_differ() {
 
 #[test]
 fn ten_thousand_services_show_the_most_urgent_and_can_be_searched() {
-    let agent = with_page("a", &policy("recovery_timeout: 10m")).start();
+    let browser = Browser::take_turn();
+    let agent = with_page("a", &policy("recovery_timeout: 1h")).start();
     let names: Vec<String> = (0..10_000).map(|number| format!("service-{number:04}")).collect();
     agent.report(&names, &CallReport::success(), 1);
     agent.report(&names[9_999..], &CallReport::failure("connect"), 10);
-    let browser = Browser::open(&agent.http());
+    browser.go(&agent.http());
     shows(&browser, "#services tbody tr", &["service-9999", "connection errors"]);
     shows(&browser, "#counts", &["9,999 healthy"]);
     has(&browser, "#services tbody tr", 100);
@@ -143,6 +148,7 @@ impl Drop for Nginx {
 
 #[test]
 fn behind_a_login_a_name_stays_text_and_an_override_asks_for_a_token() {
+    let browser = Browser::take_turn();
     let folder = Folder::new();
     let token = folder.write("token", "0123456789abcdef\n");
     let agent = with_page("a", &format!("http: {{token_file: '{}'}}", token.display())).start();
@@ -160,7 +166,7 @@ fn behind_a_login_a_name_stays_text_and_an_override_asks_for_a_token() {
     let _nginx = Nginx(nginx.stdin(Stdio::null()).spawn().expect("nginx is missing: `apt-get install nginx-light`"));
     wait_for("nginx to listen", || std::net::TcpStream::connect(address).ok());
 
-    let browser = Browser::open(&format!("http://alice:secret@{address}/ops/breakerd/?filter=owned"));
+    browser.go(&format!("http://alice:secret@{address}/ops/breakerd/?filter=owned"));
     shows(&browser, "#services tbody tr", &[name]);
     let injected = "return [document.querySelectorAll('main img, main script').length, document.title]";
     assert_eq!(browser.run(injected), json!([0, "breakerd"]));
@@ -182,9 +188,10 @@ fn behind_a_login_a_name_stays_text_and_an_override_asks_for_a_token() {
 /// A browser has six connections for a server, so the windows cannot each hold an event stream.
 #[test]
 fn a_seventh_window_loads_and_is_refreshed_by_events() {
+    let browser = Browser::take_turn();
     let agent = with_page("a", "").start();
     agent.report(&["pay"], &CallReport::success(), 1);
-    let browser = Browser::open(&agent.http());
+    browser.go(&agent.http());
     for _ in 0..6 {
         browser.open_window(&agent.http());
         shows(&browser, "[data-service=pay]", &["healthy"]);

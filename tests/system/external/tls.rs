@@ -51,7 +51,8 @@ fn a_check_with_an_unsupported_algorithm_cannot_start() {
         let server = Server(openssl(serve).stdout(Stdio::null()).stderr(Stdio::null()).spawn().expect("openssl runs"));
         wait_for(name, || TcpStream::connect(address).ok());
         let tls = format!("tls: {{ca_file: {}, server_name: pay}}", folder.join(&ca).display());
-        let check = format!("tcp: '{address}', interval: 2m, timeout: 60s, {tls}");
+        // The first check can take most of an interval to start, and the timeout must be shorter.
+        let check = format!("tcp: '{address}', interval: 20s, timeout: 19s, {tls}");
         config.push(format!("  {name}: {{circuit_breaker: {{health_check: {{{check}}}}}}}"));
         server
     });

@@ -35,8 +35,12 @@ fn counts_open_websockets(proxy: fn(&ProxyAddresses, &str) -> Command, config: &
     });
 
     let before = ground.counted("payments").0;
-    let mut open: Vec<TcpStream> = (0..50).map(|_| connect().expect("the handshake succeeds")).collect();
-    wait_paced("the handshakes to be counted", || (ground.counted("payments").0 >= before + 50).then_some(()));
+    let mut open: Vec<TcpStream> = Vec::new();
+    // HAProxy's counters miss a handshake that spans two readings, so there are some to spare.
+    wait_paced("the handshakes to be counted", || {
+        open.extend((open.len()..100).take(20).map(|_| connect().expect("the handshake succeeds")));
+        (ground.counted("payments").0 >= before + 50).then_some(())
+    });
     assert_eq!((ground.counted("payments").1, ground.state()), (0, State::Closed));
 
     open.clear();
