@@ -47,7 +47,7 @@ pub(crate) fn closing_rejects_a_call_whose_attempt_is_unanswered(language: Langu
 
 pub(crate) fn closing_sends_calls_that_only_the_reserve_holds(language: Language) {
     let agent = Agent::alone(&policy(""));
-    teach_latency(&agent, "pay", Duration::from_mins(15));
+    teach_latency(&agent, 8, "pay", Duration::from_mins(15));
     let mut application = Application::with_workers(language, &agent.socket(), "8");
     application.learn_limits(&["pay"]);
     application.work(8, "guard:pay:0");

@@ -6,10 +6,10 @@ use std::sync::atomic::Ordering;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use breaker_tests::harness::{Agent, Cluster, wait_for};
+use breaker_tests::harness::{Agent, Cluster, wait_until};
 
 use super::application::{Application, Language};
-use super::service::Service;
+use super::service::{DEADLINE, Service};
 
 /// The commands of callers that must recover, and the requests that each makes. `URL` stands for the service.
 const SHAPES: [(&str, usize); 6] = [
@@ -31,8 +31,6 @@ const GOOD_ROUNDS: usize = 5;
 const ROUNDS_MIN: usize = 80;
 /// The shortest round. It sets the rate of the calls.
 const ROUND: Duration = Duration::from_millis(50);
-/// Only ends a case that fails. A ramp rises slowly while a busy machine delays the responses.
-const DEADLINE: Duration = Duration::from_secs(300);
 /// The probes of an outage begin with short gaps.
 const FIRST_PROBES: u64 = 12;
 /// After that, a cluster trip has one probe each 0.4 s, and each of three hosts may add one each 2 s.
@@ -62,7 +60,7 @@ pub(crate) fn only_healthy_services_recover(language: Language, agents: &[Agent]
     for service in waiting.iter().map(|(service, ..)| service).chain([&silent]) {
         service.fail_until_tripped(&mut hosts, agents);
     }
-    wait_for("stalled bodies to trip", || {
+    wait_until("stalled bodies to trip", DEADLINE, || {
         let is_protected = stalled.is_protected(agents);
         // A busy process can give a request up before its body stalls.
         if !is_protected && stalled_at.elapsed() > Duration::from_secs(5) {

@@ -10,9 +10,12 @@ use std::thread;
 use std::time::Duration;
 
 use breaker_client::State;
-use breaker_tests::harness::{Agent, wait_for};
+use breaker_tests::harness::{Agent, wait_until};
 
 use super::application::Application;
+
+/// Only ends a case that fails. On a busy machine, a ramp rises slowly and agents drop late gossip.
+pub(crate) const DEADLINE: Duration = Duration::from_secs(300);
 
 pub(crate) struct Service {
     pub(crate) address: SocketAddr,
@@ -88,7 +91,7 @@ impl Service {
     pub(crate) fn fail_until_tripped(&self, hosts: &mut [Application], agents: &[Agent]) {
         self.is_down.store(true, Ordering::SeqCst);
         // If the calls are slow, one of each round is a probe.
-        wait_for("a trip", || {
+        wait_until("a trip", DEADLINE, || {
             ((0..5).any(|_| self.call(hosts, "get URL/ok", "rejected")) || self.is_protected(agents)).then_some(())
         });
         self.requests.store(0, Ordering::SeqCst);

@@ -28,12 +28,14 @@ fn start_with(language: Language, agent: Agent, workers: &str, services: &[&str]
     (agent, application)
 }
 
-/// Reports a service's usual latency, as an earlier process would. Calls then wait four times as long for a worker.
-pub(crate) fn teach_latency(agent: &Agent, service: &str, latency: Duration) {
+/// Reports a service's usual latency, as an earlier process with this many workers would.
+/// Calls then wait four times as long for a worker.
+pub(crate) fn teach_latency(agent: &Agent, workers: u32, service: &str, latency: Duration) {
+    let report = format!("pool\t{service}\t{workers}\toption\t0\t0\t0\t0\t0\t3000\t{}\t0", latency.as_micros());
     let mut stream = UnixStream::connect(agent.socket()).unwrap();
     stream.write_all(b"BRKD\x02\x80\x02\x80").unwrap();
     stream.read_exact(&mut [0; 8]).unwrap();
-    writeln!(stream, "pool\t{service}\t8\toption\t0\t0\t0\t0\t0\t3000\t{}\t0\nsync", latency.as_micros()).unwrap();
+    writeln!(stream, "{report}\nsync").unwrap();
     assert!(BufReader::new(stream).lines().any(|line| line.unwrap() == "synced"));
 }
 
@@ -118,7 +120,7 @@ pub(crate) fn all_names_share_the_workers_of_their_service(language: Language) {
 pub(crate) fn more_calls_than_workers_are_a_fan_out(language: Language) {
     // The calls must arrive before the first ones have waited in vain.
     let agent = Agent::alone(&policy(""));
-    teach_latency(&agent, "pay", Duration::from_secs(1));
+    teach_latency(&agent, 8, "pay", Duration::from_secs(1));
     let (_agent, mut application) = start_with(language, agent, "8", &["pay", "stock"]);
     assert_eq!(["pay 20", "stock 4"].map(|calls| application.ask(&format!("burst {calls}"))), ["20", "4"]);
     application.ask("release");
@@ -158,7 +160,7 @@ pub(crate) fn slow_parallel_calls_beside_another_name_wait_for_their_first_answe
 pub(crate) fn a_burst_of_calls_that_answer_within_their_wait_loses_nothing(language: Language) {
     for scope in ["plain", "scoped"] {
         let agent = Agent::alone(&policy(""));
-        teach_latency(&agent, "db", Duration::from_mins(15));
+        teach_latency(&agent, 10, "db", Duration::from_mins(15));
         let (_agent, mut application) = start_with(language, agent, "10", &["db/orders", "db/products"]);
         assert_eq!(application.ask(&format!("requests db/orders 60 1 350 {scope}")), "60", "{scope}");
     }
