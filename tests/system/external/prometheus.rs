@@ -117,7 +117,7 @@ fn promtool_accepts_the_metrics() {
     let file = std::fs::File::open(folder.write("metrics.txt", metrics)).unwrap();
     let output = Command::new("promtool").args(["check", "metrics"]).stdin(file).output();
     let output = output.expect("promtool is missing: `apt-get install prometheus`");
-    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    assert!(output.status.success(), "{output:?}");
 }
 
 #[test]
@@ -125,5 +125,5 @@ fn the_alerts_pass_their_tests() {
     let mut promtool = Command::new("promtool");
     promtool.args(["test", "rules", "alerts.test.yaml"]).current_dir(root().join("agent/packaging/prometheus"));
     let output = promtool.output().expect("promtool is missing: `apt-get install prometheus`");
-    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    assert!(output.status.success(), "{output:?}");
 }

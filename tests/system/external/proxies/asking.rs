@@ -1,6 +1,6 @@
 //! What a proxy is answered that asks as nginx and Envoy do.
 
-use breaker_client::wire::State;
+use breaker_client::wire::{CallReport, State};
 use breaker_tests::harness::{Agent, HttpClient, Plan, policy, wait_for};
 use serde_json::json;
 
@@ -28,9 +28,7 @@ fn a_proxy_that_tells_nothing_is_given_no_permits() {
     let agent = Plan::new("web-07", &config).flags(&flags).start();
     let none = String::new();
     assert_eq!(ask(&agent, "nginx/acquire", "payments"), (200, none.clone()), "nobody knows it");
-    for service in ["payments", "checkout", "ledger"].repeat(3) {
-        assert_ne!(agent.ctl(&["run", service, "--", "false"]).code, 0);
-    }
+    agent.report(&["payments", "checkout", "ledger"], &CallReport::failure("connect"), 3);
     for (path, rejected) in [("nginx/ask", 403), ("envoy/ask", 429)] {
         let (status, retry_after) = ask(&agent, path, "ledger");
         assert!(

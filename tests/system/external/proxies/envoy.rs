@@ -108,7 +108,9 @@ fn calls_to(ground: &Ground, instance: usize) -> u64 {
 
 #[test]
 fn envoy_lets_calls_through_without_an_agent() {
-    let mut ground = Ground::start(|addresses| envoy_as_written(addresses, &printed("envoy.md")));
+    // The deadline must end calls to the stopped agent, and still allow a busy one to answer.
+    let config = changed(&printed("envoy.md"), "breakerd, timeout: 0.1s", "breakerd, timeout: 1s");
+    let mut ground = Ground::start(|addresses| envoy_as_written(addresses, &config));
     for signal in [Signal::STOP, Signal::KILL] {
         ground.agent.ctl(&["force-open", &ground.instance(0)]).well();
         wait_paced("one instance to get no calls", || {
