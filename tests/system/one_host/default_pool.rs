@@ -5,8 +5,7 @@ use breaker_tests::harness::{Agent, PATIENCE, eventually, policy};
 
 #[tokio::test]
 async fn calls_that_the_page_decided_count_for_the_reserve_until_they_end() {
-    // The agent must not limit the calls, however long they have been held.
-    let mut agent = Agent::alone(&policy("adaptive_concurrency: false"));
+    let mut agent = Agent::alone(&policy(""));
     let client = Client::connect_with(Connector::path(&agent.socket()), &Options::with_deadline(PATIENCE));
     let (service, mut held) = (client.service("payments"), Vec::new());
     service.acquire().await.unwrap().success();

@@ -295,16 +295,16 @@ async fn recovers(agents: &[Agent]) {
     {
         for (result, is_closed) in [(Err(()), false), (Ok(()), true)] {
             eventually("the service to open, and to close again", || async {
-                for client in &clients {
+                // A look starts processes. On a busy machine, one call for each would be too few to trip.
+                for client in clients.iter().cycle().take(10 * clients.len()) {
                     nested(client, form, pair, result).await;
-                }
-                let is_there = |agent: &Agent| (agent.service(top(pair.0)).state == State::Closed) == is_closed;
-                if !is_closed {
-                    // The parent opens only for failures that no single instance is to blame for.
-                    for client in &clients {
+                    if !is_closed {
+                        // The parent opens only for failures that no single instance is to blame for.
                         client.call(top(pair.0), async { result }, classify).await.ok();
                     }
+                    flush(client).await;
                 }
+                let is_there = |agent: &Agent| (agent.service(top(pair.0)).state == State::Closed) == is_closed;
                 agents.iter().all(is_there).then_some(())
             })
             .await;

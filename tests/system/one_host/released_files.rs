@@ -10,7 +10,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use breaker_agent::storage::peers::SavedPeers;
 use breaker_client::wire::{CallReport, State};
-use breaker_tests::harness::{Agent, Plan, binaries, member};
+use breaker_tests::harness::{Agent, Plan, binaries, member, wait_for};
 use breaker_tests::tidy::root;
 use rustix::process::Signal;
 use serde_json::Value;
@@ -30,6 +30,12 @@ const V0_2_2: Release = Release { commit: "89f9ba80", saved_at: 1_798_875_191 };
 const V0_2_3: Release = Release { commit: "154ee41a", saved_at: 1_799_034_847 };
 const V0_2_4: Release = Release { commit: "6eb014f8", saved_at: 1_799_097_622 };
 const V0_2_5: Release = Release { commit: "ee348bd3", saved_at: 1_799_424_119 };
+
+const HISTORY: &str = "history --here";
+
+/// The calls, and their microseconds, that a release had saved but not yet added to its history when it answered. An
+/// agent adds them soon after its start.
+const UNSAMPLED: [(&str, u64, u64); 2] = [(V0_1_1.commit, 1, 10_000), (V0_2_0.commit, 2, 25_966)];
 
 impl Release {
     fn fixture(&self, name: &str) -> PathBuf {
@@ -52,7 +58,18 @@ impl Release {
 
     fn answer(&self, command: &str) -> Value {
         let answers: Value = serde_json::from_str(&self.read("answers.json")).expect("the answers are JSON");
-        answers.get(command).expect(command).clone()
+        let mut answer = answers.get(command).expect(command).clone();
+        if command == HISTORY
+            && let Some(&(_, calls, took_us)) = UNSAMPLED.iter().find(|of| of.0 == self.commit)
+        {
+            let stretches = answer["stretches"].as_array_mut().expect("a history has stretches");
+            for stretch in stretches.iter_mut().filter(|stretch| stretch["ago"] == 0) {
+                for (key, more) in [("calls", calls), ("timed", calls), ("took_us", took_us)] {
+                    stretch["figures"][key] = (stretch["figures"][key].as_u64().expect("a count") + more).into();
+                }
+            }
+        }
+        answer
     }
 }
 
@@ -242,7 +259,12 @@ fn assert_same_answers(release: &Release) -> Agent {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).expect("it is after 1970").as_secs();
     let mut agent = release.plan().clock_offset(release.saved_at + 1 - i64::try_from(now).expect("it fits")).start();
     for _ in 0..2 {
-        for command in ["status", "events", "incidents --here", "history --here", "drills", "keys list"] {
+        let calls = |history: &Value| history["stretches"][0]["figures"]["calls"].clone();
+        wait_for("the saved calls in the history", || {
+            let history = agent.ctl(&["--format", "json", "history", "--here"]).well().json();
+            (calls(&history) == calls(&release.answer(HISTORY))).then_some(())
+        });
+        for command in ["status", "events", "incidents --here", HISTORY, "drills", "keys list"] {
             assert_same_answer(&agent, release, command);
         }
         let ago_ms = age(agent.ctl(&["--format", "json", "incidents", "--here"]).well().json());

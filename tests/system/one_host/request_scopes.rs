@@ -17,7 +17,9 @@ use tower::{Layer, ServiceExt, service_fn};
 
 /// Returns an agent on which `pay` has tripped.
 fn tripped(probes: &str) -> Agent {
-    let agent = Agent::alone(&policy(&format!("recovery_timeout: 200ms, failure_threshold: 10, {probes}")));
+    // The tests hold their probes, which must not count as overdue on a busy machine.
+    let keys = format!("recovery_timeout: 200ms, failure_threshold: 10, adaptive_concurrency: false, {probes}");
+    let agent = Agent::alone(&policy(&keys));
     agent.report(&["pay"], &CallReport::failure("connect"), 10);
     agent
 }

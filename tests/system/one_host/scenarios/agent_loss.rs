@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use breaker_client::{AcquireOptions, AskError, CallReport, Client, Connector, Counters, Options, Service, Standing};
-use breaker_tests::harness::{Agent, PATIENCE, Timing, eventually, policy};
+use breaker_tests::harness::{Agent, PATIENCE, Timing, eventually};
 use rustix::process::Signal;
 
 /// What a busy machine with two cores may add to a deadline.
@@ -95,8 +95,7 @@ pub(crate) async fn an_agent_that_does_not_answer_costs_the_deadline_and_no_more
 /// Threads call without a pause while the agent is killed and comes back.
 #[tokio::main(flavor = "multi_thread", worker_threads = 3)]
 pub(crate) async fn an_agent_killed_in_the_middle_of_a_million_calls_costs_none_of_them() -> Vec<Timing> {
-    // A pause of this process must not look like calls that hang.
-    let mut agent = Agent::alone(&policy("adaptive_concurrency: false"));
+    let mut agent = Agent::alone("");
     let deadline = Duration::from_millis(100);
     let client = Client::connect_with(Connector::path(&agent.socket()), &Options::with_deadline(deadline));
     by_page(&client, &client.service("payments")).await;
