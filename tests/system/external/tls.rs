@@ -1,9 +1,9 @@
 //! Health checks of OpenSSL servers whose algorithms the agent lacks.
 
-use std::net::TcpStream;
+use std::fs::{self, File};
 use std::process::{Child, Command, Stdio};
 
-use breaker_tests::harness::{Agent, Ended, Folder, free_address, wait_for};
+use breaker_tests::harness::{Agent, Ended, Folder, wait_for};
 
 const P256: &str = "ec -pkeyopt ec_paramgen_curve:P-256";
 const P521: &str = "ec -pkeyopt ec_paramgen_curve:P-521";
@@ -39,7 +39,7 @@ fn a_check_with_an_unsupported_algorithm_cannot_start() {
         command
     };
     let _servers = CASES.map(|(name, ca_key, key, options)| {
-        let (address, ca) = (free_address(), format!("{name}-ca"));
+        let (ca, out) = (format!("{name}-ca"), folder.join(&format!("{name}.out")));
         let issued =
             format!("{key} -CA {ca} -CAkey {ca}.key -addext basicConstraints=CA:FALSE -addext subjectAltName=DNS:pay");
         for (file, key) in [(ca.as_str(), ca_key), (name, &issued)] {
@@ -47,9 +47,12 @@ fn a_check_with_an_unsupported_algorithm_cannot_start() {
             Ended::of(&mut openssl(request)).well();
         }
         let serve =
-            format!("s_server -www -accept {address} -cert {name} -key {name}.key -cipher ALL:@SECLEVEL=0 {options}");
-        let server = Server(openssl(serve).stdout(Stdio::null()).stderr(Stdio::null()).spawn().expect("openssl runs"));
-        wait_for(name, || TcpStream::connect(address).ok());
+            format!("s_server -www -accept 127.0.0.2:0 -cert {name} -key {name}.key -cipher ALL:@SECLEVEL=0 {options}");
+        let file = File::create(&out).expect("the folder is writable");
+        let server = Server(openssl(serve).stdout(file).stderr(Stdio::null()).spawn().expect("openssl runs"));
+        let address = wait_for(&format!("the address of {name}"), || {
+            Some(fs::read_to_string(&out).ok()?.split_once("ACCEPT ")?.1.split_once('\n')?.0.to_owned())
+        });
         let tls = format!("tls: {{ca_file: {}, server_name: pay}}", folder.join(&ca).display());
         // The first check can take most of an interval to start, and the timeout must be shorter.
         let check = format!("tcp: '{address}', interval: 20s, timeout: 19s, {tls}");
