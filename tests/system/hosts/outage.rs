@@ -22,6 +22,8 @@ fn host_without_calls_recovers_with_its_peers(ground: Ground) {
     let mut web = hosts.web();
     callers_trip(&hosts, &mut web);
     wait_for("the third host to join the trip", || {
+        // A trip ends unless calls keep failing.
+        (0..2).for_each(|host| drop(hosts.call(host, "shop", &web)));
         (hosts.agents[2].service("shop").state != State::Closed).then_some(())
     });
     web.start_again();
