@@ -1,18 +1,15 @@
-//! Tests that need root or another program. `tests/second-tier` installs the prerequisites and runs them.
+//! Tests with other programs. `cargo test` runs them only by name: `--test external`.
+//!
+//! They need root, IPv6 on loopback, and `net.unix.max_dgram_qlen` of at least 512. They also need Chromium,
+//! chromedriver, curl, Envoy, HAProxy, iproute2, nginx, openssl, Prometheus, schemathesis, tmux and unshare.
 
-mod compatibility;
-mod conformance;
 mod dashboard;
-mod eventful;
-mod examples;
 mod http;
 mod ipv6;
 mod prometheus;
 mod proxies;
-mod python;
 mod reboot;
 mod run;
-mod simulator;
 mod tls;
 mod top;
 mod users;

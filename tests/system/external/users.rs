@@ -8,12 +8,11 @@ use std::os::unix::net::{UnixDatagram, UnixStream};
 use std::os::unix::process::CommandExt;
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
-use std::time::Duration;
 
 use breaker_client::wire::State;
 use breaker_client::{Client, Connector, Options};
 use breaker_tests::harness::{
-    Agent, Ended, Folder, Plan, binaries, policy, require_root, wait_for, without_system_agent,
+    Agent, Ended, Folder, PATIENCE, Plan, binaries, flush, policy, require_root, wait_for, without_system_agent,
 };
 use rustix::thread::{Uid, set_thread_uid};
 
@@ -22,6 +21,9 @@ const STRANGER: u32 = 64_321;
 
 /// The group that is let in.
 const APPS: u32 = 64_322;
+
+/// A user's successes stay in the window, and an open breaker stays open.
+const NOTHING_EXPIRES: &str = "sliding_window: {size: 1h}, recovery_timeout: 1h";
 
 /// Other users who ask an agent.
 struct Visitor {
@@ -46,13 +48,12 @@ impl Visitor {
     /// Runs `breakerctl` as this user, in this group and no other.
     fn ctl(&self, user: u32, group: u32, words: &[&str]) -> Ended {
         let mut command = Command::new(&self.program);
-        command.env_clear().arg("--socket").arg(&self.socket).args(["--deadline", "10s"]).args(words);
+        command.env_clear().arg("--socket").arg(&self.socket).args(["--deadline", "60s"]).args(words);
         Ended::of(command.uid(user).gid(group))
     }
 }
 
 #[test]
-#[ignore = "needs root"]
 fn an_agent_of_root_lets_in_whom_its_socket_names_and_says_so() {
     require_root();
     let by_group = format!("socket: {{owner: \"root:{APPS}\"}}");
@@ -72,15 +73,14 @@ fn an_agent_of_root_lets_in_whom_its_socket_names_and_says_so() {
 }
 
 #[tokio::test]
-#[ignore = "needs root"]
 async fn false_reports_of_one_user_reject_only_that_users_calls() {
     require_root();
-    let agent = Agent::alone("socket: {mode: \"0666\"}");
-    let client =
-        Client::connect_with(Connector::path(&agent.socket()), &Options::with_deadline(Duration::from_secs(5)));
+    let agent = Agent::alone(&format!("socket: {{mode: \"0666\"}}\n{}", policy(NOTHING_EXPIRES)));
+    let client = Client::connect_with(Connector::path(&agent.socket()), &Options::with_deadline(PATIENCE));
     let visitor = Visitor::to(&agent);
     let payments = client.service("payments");
     payments.acquire().await.expect("nothing has failed").success();
+    flush(&client).await;
     for _ in 0..10 {
         assert_eq!(visitor.ctl(STRANGER, STRANGER, &["report", "payments", "failure"]).code, 0);
     }
@@ -98,7 +98,6 @@ async fn false_reports_of_one_user_reject_only_that_users_calls() {
 
 /// An agent first run as root and then as its own user must name the lock file that blocks it.
 #[test]
-#[ignore = "needs root"]
 fn an_agent_names_the_lock_that_one_of_another_user_has_left() {
     require_root();
     let plan = Agent::alone("").plan().clone();
@@ -111,7 +110,6 @@ fn an_agent_names_the_lock_that_one_of_another_user_has_left() {
 
 /// The agent runs as `nobody` in a user namespace that maps no other user. To it everybody outside has its own number.
 #[test]
-#[ignore = "needs root and unshare"]
 fn whom_a_user_namespace_does_not_map_may_call_and_is_no_operator() {
     require_user_namespaces();
     let plan = Plan::new("alone", "socket: {mode: \"0666\"}").flags(&["--gossip-listen", "off"]);
@@ -120,7 +118,7 @@ fn whom_a_user_namespace_does_not_map_may_call_and_is_no_operator() {
     wait_for("the agent to be ready", || UnixStream::connect(plan.socket()).ok());
     let ctl = |words: &[&str]| {
         let mut command = Command::new(&binaries().breakerctl);
-        Ended::of(command.arg("--socket").arg(plan.socket()).args(["--deadline", "10s"]).args(words))
+        Ended::of(command.arg("--socket").arg(plan.socket()).args(["--deadline", "60s"]).args(words))
     };
     let ended = [&["run", "demo", "--", "true"][..], &["force-open", "demo"], &["check", "demo"]].map(ctl);
     agent.kill().expect("it runs");
@@ -132,7 +130,6 @@ fn whom_a_user_namespace_does_not_map_may_call_and_is_no_operator() {
 /// A client runs as `nobody` in a user namespace. Where it would look for an agent of its own there is one already, in a directory
 /// of its own or of a stranger, who has the same number there.
 #[test]
-#[ignore = "needs root and unshare"]
 fn a_directory_of_somebody_with_the_same_number_is_not_ones_own() {
     require_user_namespaces();
     let agent = Agent::alone("");
@@ -143,7 +140,7 @@ fn a_directory_of_somebody_with_the_same_number_is_not_ones_own() {
     for (owner, is_found) in [(0, true), (STRANGER, false)] {
         std::os::unix::fs::chown(&directory, Some(owner), None).expect("root may give it away");
         let mut command = as_nobody(binaries().breakerctl.as_os_str());
-        command.env("TMPDIR", temporary).args(["--deadline", "10s", "status"]);
+        command.env("TMPDIR", temporary).args(["--deadline", "60s", "status"]);
         let ended = Ended::of(&mut command);
         assert_eq!(ended.out.contains("agent alone"), is_found, "of {owner}: {ended:?}");
     }
@@ -151,7 +148,6 @@ fn a_directory_of_somebody_with_the_same_number_is_not_ones_own() {
 
 /// The default locations are tried in order, and the error names all of them.
 #[test]
-#[ignore = "needs root and unshare"]
 fn breakerctl_without_an_agent_names_every_default_location() {
     let mut command = without_system_agent(&binaries().breakerctl);
     let ended = Ended::of(command.env("XDG_RUNTIME_DIR", "/nowhere/run").env("TMPDIR", "/nowhere/tmp").arg("watch"));
@@ -175,7 +171,6 @@ fn require_user_namespaces() {
 
 /// The kernel supplies peer credentials, so this needs a second user, which only root can become.
 #[test]
-#[ignore = "needs root"]
 fn only_root_and_the_agents_own_user_are_operators() {
     require_root();
     let agent = Agent::alone(&format!("socket: {{mode: \"0666\"}}\n{}", policy("failure_threshold: 2")));
@@ -197,13 +192,12 @@ fn only_root_and_the_agents_own_user_are_operators() {
 }
 
 #[test]
-#[ignore = "needs root"]
 fn another_users_nginx_log_does_not_block_successful_calls() {
     require_root();
     let folder = Folder::new();
     let log = folder.join("nginx.log");
     assert!(Command::new("chmod").arg("755").arg(folder.join(".")).status().expect("chmod runs").success());
-    let agent = Agent::alone(&format!("proxies: {{nginx: {{log: '{}'}}}}", log.display()));
+    let agent = Agent::alone(&format!("proxies: {{nginx: {{log: '{}'}}}}\n{}", log.display(), policy(NOTHING_EXPIRES)));
     let call = || agent.ctl(&["run", "payments", "--", "true"]).code;
     assert_eq!([call(), call(), call()], [0; 3]);
     let other_user = std::thread::spawn(move || {

@@ -7,12 +7,12 @@ use breaker_client::layer::BreakerLayer;
 use breaker_client::middleware::BreakerMiddleware;
 use breaker_client::wire::{CallReport, State};
 use breaker_client::{Client, Connector, EnclosingGuards, Options, blocking};
-use breaker_tests::harness::{Agent, Cluster, eventually, flush, free_address, policy};
+use breaker_tests::harness::{Agent, Cluster, PATIENCE, eventually, flush, free_address, policy};
 use reqwest_retry::RetryTransientMiddleware;
 use reqwest_retry::policies::ExponentialBackoff;
 use tower::{Layer, Service, ServiceExt, service_fn};
 
-const OPTIONS: fn() -> Options = || Options::with_deadline(Duration::from_secs(5));
+const OPTIONS: fn() -> Options = || Options::with_deadline(PATIENCE);
 
 /// Counts everything, and never trips.
 const COUNTING: &str = "failure_threshold: 1000, sliding_window: {size: 10m, minimum_throughput: 1000}";
@@ -282,7 +282,7 @@ fn blocking_calls_nest() {
         std::thread::scope(|threads| threads.spawn(inner).join().expect("no panic"))
     };
     service.call(in_a_thread, classify).expect_err("it fails");
-    client.flush_timeout(breaker_tests::harness::PATIENCE).unwrap();
+    client.flush_timeout(PATIENCE).unwrap();
     let window = agent.service("payments").window;
     assert_eq!((window.total, window.failed), (4, 2));
 }
@@ -295,16 +295,16 @@ async fn recovers(agents: &[Agent]) {
     {
         for (result, is_closed) in [(Err(()), false), (Ok(()), true)] {
             eventually("the service to open, and to close again", || async {
-                for client in &clients {
+                // A look starts processes. On a busy machine, one call for each would be too few to trip.
+                for client in clients.iter().cycle().take(10 * clients.len()) {
                     nested(client, form, pair, result).await;
-                }
-                let is_there = |agent: &Agent| (agent.service(top(pair.0)).state == State::Closed) == is_closed;
-                if !is_closed {
-                    // The parent opens only for failures that no single instance is to blame for.
-                    for client in &clients {
+                    if !is_closed {
+                        // The parent opens only for failures that no single instance is to blame for.
                         client.call(top(pair.0), async { result }, classify).await.ok();
                     }
+                    flush(client).await;
                 }
+                let is_there = |agent: &Agent| (agent.service(top(pair.0)).state == State::Closed) == is_closed;
                 agents.iter().all(is_there).then_some(())
             })
             .await;
@@ -315,13 +315,13 @@ async fn recovers(agents: &[Agent]) {
 const RECOVERING: &str = "recovery_timeout: 200ms, ramp: off";
 
 #[tokio::test]
-#[ignore = "needs much computation"]
-async fn lengthy_nested_calls_recover_on_one_host() {
+#[ignore = "needs many seconds"]
+async fn nested_calls_recover_on_one_host() {
     recovers(&[Agent::alone(&policy(&format!("{RECOVERING}, success_threshold: 1")))]).await;
 }
 
 #[tokio::test]
-#[ignore = "needs much computation"]
-async fn lengthy_nested_calls_recover_in_a_cluster() {
+#[ignore = "needs many seconds"]
+async fn nested_calls_recover_in_a_cluster() {
     recovers(&Cluster::start(2, &policy(RECOVERING)).agents).await;
 }

@@ -10,7 +10,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use breaker_agent::storage::peers::SavedPeers;
 use breaker_client::wire::{CallReport, State};
-use breaker_tests::harness::{Agent, Plan, member};
+use breaker_tests::harness::{Agent, Plan, binaries, member, wait_for};
 use breaker_tests::tidy::root;
 use rustix::process::Signal;
 use serde_json::Value;
@@ -30,6 +30,12 @@ const V0_2_2: Release = Release { commit: "89f9ba80", saved_at: 1_798_875_191 };
 const V0_2_3: Release = Release { commit: "154ee41a", saved_at: 1_799_034_847 };
 const V0_2_4: Release = Release { commit: "6eb014f8", saved_at: 1_799_097_622 };
 const V0_2_5: Release = Release { commit: "ee348bd3", saved_at: 1_799_424_119 };
+
+const HISTORY: &str = "history --here";
+
+/// The calls, and their microseconds, that a release had saved but not yet added to its history when it answered. An
+/// agent adds them soon after its start.
+const UNSAMPLED: [(&str, u64, u64); 2] = [(V0_1_1.commit, 1, 10_000), (V0_2_0.commit, 2, 25_966)];
 
 impl Release {
     fn fixture(&self, name: &str) -> PathBuf {
@@ -52,7 +58,18 @@ impl Release {
 
     fn answer(&self, command: &str) -> Value {
         let answers: Value = serde_json::from_str(&self.read("answers.json")).expect("the answers are JSON");
-        answers.get(command).expect(command).clone()
+        let mut answer = answers.get(command).expect(command).clone();
+        if command == HISTORY
+            && let Some(&(_, calls, took_us)) = UNSAMPLED.iter().find(|of| of.0 == self.commit)
+        {
+            let stretches = answer["stretches"].as_array_mut().expect("a history has stretches");
+            for stretch in stretches.iter_mut().filter(|stretch| stretch["ago"] == 0) {
+                for (key, more) in [("calls", calls), ("timed", calls), ("took_us", took_us)] {
+                    stretch["figures"][key] = (stretch["figures"][key].as_u64().expect("a count") + more).into();
+                }
+            }
+        }
+        answer
     }
 }
 
@@ -177,70 +194,77 @@ fn assert_kept(release: &Release) -> Agent {
 
 #[test]
 #[ignore = "needs faketime"]
-fn at_the_time_of_the_files_every_answer_is_that_of_acdfae3() {
+fn every_answer_at_its_time_is_that_of_acdfae3() {
     assert_same_answers(&ACDFAE3);
 }
 
 #[test]
 #[ignore = "needs faketime"]
-fn at_the_time_of_the_files_every_answer_is_that_of_bae63d9() {
+fn every_answer_at_its_time_is_that_of_bae63d9() {
     assert_same_answers(&BAE63D9);
 }
 
 #[test]
 #[ignore = "needs faketime"]
-fn at_the_time_of_the_files_every_answer_is_that_of_2753efd7() {
+fn every_answer_at_its_time_is_that_of_2753efd7() {
     assert_same_answers(&V0_1_1);
 }
 
 #[test]
 #[ignore = "needs faketime"]
-fn at_the_time_of_the_files_every_answer_is_that_of_0ac7a7f3() {
+fn every_answer_at_its_time_is_that_of_0ac7a7f3() {
     let agent = assert_same_answers(&V0_2_0);
     assert_same_answer(&agent, &V0_2_0, "explain ledger --at 2026-12-31T09:24:00.138Z");
 }
 
 #[test]
 #[ignore = "needs faketime"]
-fn at_the_time_of_the_files_every_answer_is_that_of_b1b8f11b() {
+fn every_answer_at_its_time_is_that_of_b1b8f11b() {
     let agent = assert_same_answers(&V0_2_1);
     assert_same_answer(&agent, &V0_2_1, "explain ledger --at 2027-01-01T09:24:40.363Z");
 }
 
 #[test]
 #[ignore = "needs faketime"]
-fn at_the_time_of_the_files_every_answer_is_that_of_89f9ba80() {
+fn every_answer_at_its_time_is_that_of_89f9ba80() {
     let agent = assert_same_answers(&V0_2_2);
     assert_same_answer(&agent, &V0_2_2, "explain ledger --at 2027-01-02T07:31:58.492Z");
 }
 
 #[test]
 #[ignore = "needs faketime"]
-fn at_the_time_of_the_files_every_answer_is_that_of_154ee41a() {
+fn every_answer_at_its_time_is_that_of_154ee41a() {
     let agent = assert_same_answers(&V0_2_3);
     assert_same_answer(&agent, &V0_2_3, "explain ledger --at 2027-01-04T03:53:01.990Z");
 }
 
 #[test]
 #[ignore = "needs faketime"]
-fn at_the_time_of_the_files_every_answer_is_that_of_6eb014f8() {
+fn every_answer_at_its_time_is_that_of_6eb014f8() {
     let agent = assert_same_answers(&V0_2_4);
     assert_same_answer(&agent, &V0_2_4, "explain ledger --at 2027-01-04T21:19:18.048Z");
 }
 
 #[test]
 #[ignore = "needs faketime"]
-fn at_the_time_of_the_files_every_answer_is_that_of_ee348bd3() {
+fn every_answer_at_its_time_is_that_of_ee348bd3() {
     let agent = assert_same_answers(&V0_2_5);
     assert_same_answer(&agent, &V0_2_5, "explain ledger --at 2027-01-08T16:00:50.832Z");
 }
 
 fn assert_same_answers(release: &Release) -> Agent {
     let age = |answer: Value| answer["incidents"][0]["incident"]["ago_ms"].as_u64().expect("it has an age");
+    // The agent's clock runs from here on, so it must be built by now.
+    binaries();
     let now = SystemTime::now().duration_since(UNIX_EPOCH).expect("it is after 1970").as_secs();
     let mut agent = release.plan().clock_offset(release.saved_at + 1 - i64::try_from(now).expect("it fits")).start();
     for _ in 0..2 {
-        for command in ["status", "events", "incidents --here", "history --here", "drills", "keys list"] {
+        let calls = |history: &Value| history["stretches"][0]["figures"]["calls"].clone();
+        wait_for("the saved calls in the history", || {
+            let history = agent.ctl(&["--format", "json", "history", "--here"]).well().json();
+            (calls(&history) == calls(&release.answer(HISTORY))).then_some(())
+        });
+        for command in ["status", "events", "incidents --here", HISTORY, "drills", "keys list"] {
             assert_same_answer(&agent, release, command);
         }
         let ago_ms = age(agent.ctl(&["--format", "json", "incidents", "--here"]).well().json());

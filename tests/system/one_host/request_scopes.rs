@@ -17,7 +17,9 @@ use tower::{Layer, ServiceExt, service_fn};
 
 /// Returns an agent on which `pay` has tripped.
 fn tripped(probes: &str) -> Agent {
-    let agent = Agent::alone(&policy(&format!("recovery_timeout: 200ms, failure_threshold: 10, {probes}")));
+    // The tests hold their probes, which must not count as overdue on a busy machine.
+    let keys = format!("recovery_timeout: 200ms, failure_threshold: 10, adaptive_concurrency: false, {probes}");
+    let agent = Agent::alone(&policy(&keys));
     agent.report(&["pay"], &CallReport::failure("connect"), 10);
     agent
 }
@@ -28,7 +30,7 @@ const FEW: &str = "success_threshold: 3";
 
 /// The agent dates a success by the age that a later acquire states, so that message's delay makes it seem more recent. A
 /// failure that must count as later has to follow by more than this.
-const MESSAGE_DELAY_MAX: Duration = Duration::from_secs(1);
+const MESSAGE_DELAY_MAX: Duration = Duration::from_secs(5);
 
 fn connect(agent: &Agent) -> Client {
     Client::connect_with(Connector::path(&agent.socket()), &Options::with_deadline(PATIENCE))

@@ -3,7 +3,7 @@
 use std::io::Write;
 use std::os::unix::net::UnixStream;
 
-use breaker_client::wire::State;
+use breaker_client::wire::{CallReport, State};
 use breaker_tests::harness::{Agent, HttpClient, Plan, policy, wait_for};
 use serde_json::json;
 
@@ -25,14 +25,15 @@ const SERVICE: &str = "x-breaker-service";
 #[test]
 fn a_proxy_that_tells_nothing_is_given_no_permits() {
     let config = policy("failure_threshold: 3, recovery_timeout: 1s, ramp: off");
-    let config = format!("{config}\nservices: {{checkout: {{circuit_breaker: {{enforce: 0%}}}}}}");
+    let services = "checkout: {circuit_breaker: {enforce: 0%}}, ledger: {circuit_breaker: {recovery_timeout: 1h}}";
+    let config = format!("{config}\nservices: {{{services}}}");
     let flags = ["--gossip-listen", "off", "--http-listen", "127.0.0.1:0"];
     let agent = Plan::new("web-07", &config).flags(&flags).start();
     let none = String::new();
     assert_eq!(ask(&agent, "envoy/acquire", "payments"), (200, none.clone()), "nobody knows it");
-    for service in ["payments", "checkout"].repeat(3) {
-        assert_ne!(agent.ctl(&["run", service, "--", "false"]).code, 0);
-    }
+    agent.report(&["payments", "checkout", "ledger"], &CallReport::failure("connect"), 3);
+    let (status, retry_after) = ask(&agent, "envoy/ask", "ledger");
+    assert!(status == 429 && (3_000..=3_600).contains(&retry_after.parse().unwrap()), "{status} {retry_after}");
     assert_eq!(ask(&agent, "envoy/ask", "payments"), (429, "1".to_owned()));
     assert_eq!(ask(&agent, "envoy/ask", "checkout"), (200, none.clone()), "its policy rejects nothing");
     wait_for("the service to be probed", || (agent.service("payments").state == State::HalfOpen).then_some(()));
