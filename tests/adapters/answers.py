@@ -9,11 +9,15 @@
 | `rate` | the pieces a second |
 | `type` | its media type |
 | `think`, `linger` | the seconds of silence before the first piece, and after the last |
+| `hold` | the response waits until the case releases this name |
+| `hold_data` | so does the first piece of a flowing body |
+| `flow_until` | the body keeps flowing until the case releases this name |
 | `redirect` | the status of a redirect to the same query without this parameter, at the origin `to` if that is given |
 | `first` | the status that the call's first attempt gets, or `reset` |
 """
 
 import asyncio
+from collections import Counter, defaultdict
 from enum import Enum
 from urllib.parse import urlencode
 
@@ -30,10 +34,35 @@ class FlowFault(Enum):
     ERROR_EVENT = "error-event"
 
 
+class Holds:
+    """The answers that wait for their release, by name."""
+
+    def __init__(self) -> None:
+        self._releases = defaultdict[str, asyncio.Event](asyncio.Event)
+        self._arrivals, self._has_arrival = Counter[str](), asyncio.Event()
+
+    def arrive(self, name: str) -> asyncio.Event:
+        self._arrivals[name] += 1
+        self._has_arrival.set()
+        return self._releases[name]
+
+    async def wait_for(self, name: str, count: int) -> None:
+        """Waits for this many further arrivals."""
+        while self._arrivals[name] < count:
+            self._has_arrival.clear()
+            await self._has_arrival.wait()
+        self._arrivals[name] -= count
+
+    def release(self, name: str) -> None:
+        self._releases[name].set()
+
+
 class Flows:
     """Sends the flowing bodies of a service. Those that have stalled continue at its repair."""
 
-    def __init__(self) -> None:
+    def __init__(self, holds: Holds) -> None:
+        self.extra_bytes = Counter[str]()  # Those that `flow_until` has added, by key.
+        self._holds = holds
         self._fault: FlowFault | None = None
         self._is_repaired = asyncio.Event()
 
@@ -47,6 +76,14 @@ class Flows:
             await exchange.write(b"data: error\n\n")
             return
         await asyncio.sleep(float(query.get("think", 0)))
+        if "hold_data" in query:
+            await self._holds.arrive(query["hold_data"]).wait()
+        if "flow_until" in query:
+            release = self._holds.arrive(query["flow_until"])
+            while not release.is_set():
+                self.extra_bytes[query["key"]] += len(PIECE)
+                await exchange.write(PIECE)
+                await asyncio.sleep(1 / piece_rate(query))
         if fault is FlowFault.STALLS_BEFORE_DATA:
             await self._is_repaired.wait()
         for _ in range(body_length(query) // len(PIECE)):

@@ -13,6 +13,7 @@ connections, and retries only as it does by default.
 | `http2=1` | the server speaks only HTTP/2; otherwise only HTTP/1.1 |
 | `serial=1` | no two calls will overlap |
 | `pool` | the most connections to a host; further requests queue |
+| `queue_timeout=1` | a call's timeout must end its wait in that queue |
 | `workers` | that option of the breakerd client |
 | `silence` | a read timeout, for a client that has this setting beside a `timeout` for the whole call |
 | `retries` | the client's own retries must cover a `status` of 503, or a lost `connection` |
@@ -28,7 +29,7 @@ connections, and retries only as it does by default.
 | option | meaning |
 |---|---|
 | `client`, `url` | the number of the `open`, and the address |
-| `timeout` | the client's timeout, for the whole call or for each phase, including any wait for its pool |
+| `timeout` | the client's timeout, for the whole call or for each phase, including any wait for its pool if it can |
 | `upload` | it is a POST with this many bytes, and otherwise a GET |
 | `source=once` | those come from a stream that can be read only once, and whose length is unknown |
 | `read=none` | it closes the response without reading it |
@@ -82,11 +83,11 @@ class Caller:
             raise UnsupportedError
         return number, answer.result()
 
-    async def throttle(self) -> None:
-        """Stops the process for 90 ms in every 100, as a container's limit of a tenth of a core does."""
+    async def throttle(self, share: float) -> None:
+        """Lets the process run for this share of every 100 ms, as a container's limit does."""
         try:
             while True:
-                for sign, seconds in ((signal.SIGSTOP, 0.09), (signal.SIGCONT, 0.01)):
+                for sign, seconds in ((signal.SIGSTOP, 0.1 * (1 - share)), (signal.SIGCONT, 0.1 * share)):
                     self._process.send_signal(sign)
                     await asyncio.sleep(seconds)
         finally:

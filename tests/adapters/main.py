@@ -1,4 +1,4 @@
-"""Runs the cases, each beside the plain client, and compares the results with the table in README.md."""
+"""Runs the cases of one kind, and compares the results with the table in README.md."""
 
 import argparse
 import asyncio
@@ -11,36 +11,32 @@ from contextlib import AsyncExitStack
 from dataclasses import dataclass
 from pathlib import Path
 
-import broken
-import busy
-import healthy
 import known
-import sick
-import streams
+import measurement
+import system
 from adapters import Adapter, adapters
 from callers import UnsupportedError
 from known import Result
-from stage import Stage
-from trial import Case, Trial
+from stage import FIRST_PORT, Stage
+from trial import Case, Trial, UnmetError
 
-CASES = [*healthy.cases(), *sick.cases(), *streams.cases(), *broken.cases(), *busy.cases()]
-RUN_TIMEOUT = 180  # Seconds, twice the longest case.
+RUN_TIMEOUT = 900  # Seconds. It only reports a case that hangs.
 START_INTERVAL = 0.25  # Seconds, between the cases that mostly wait. Together, their handshakes would delay each other.
-
-JOBS = 9  # With more, two cores delay the server and the handshakes so much that healthy pods are slow.
 OWN_CALLER_JOBS = 4  # With more, a throttled caller would get far less than its tenth of a core.
-# The gate has each adapter once, and each kind of case and each value of the sick cases' dimensions.
-GATE_ADAPTERS = ["requests", "httpx-async", "aiohttp", "fetch", "agent", "go", "okhttp-4", "apache-5.2", "reqwest"]
-GATE_CASES = [
-    *("idle/forgotten/post/*", "idle/closed-unnoticed/get/h1", "queue/long", "queue/behind-another-service/timing-out"),
-    *("slow-handshakes/h1", "addresses/rotating/h1", "redirects/h1", "upload/one-shot/*", "unread-bodies/h1"),
-    *("cancellations/h2", "errors-among-calls/*", "forced-open/h1", "retries/*", "later-interceptor/*", "guard-for-each-call"),
-    *("sick-pod/500/one-address/serial/h1", "sick-pod/429/four-addresses/serial/h2"),
-    *("sick-pod/hangs/four-addresses/overlapping/h2", "sick-pod/refuses/four-addresses/serial/h1"),
-    *("sick-pod/silent/four-addresses/serial/h1", "hang-behind-a-small-pool/beside-*", "resets-under-load/one-shot/h1"),
-    *("streams/slow-first-data/with-workers", "sick-streams/before-data/h1", "sick-streams/error-event/h1"),
-    *("broken-pod/repaired/*/h1", "broken-pod/removed", "short-of-cpu/*"),
-]
+
+
+@dataclass(frozen=True)
+class Kind:
+    cases: list[Case]
+    jobs: int
+    separates: bool  # Whether groups of cases that would delay each other run in turn.
+
+
+KINDS = {
+    "system": Kind(system.cases(), jobs=27, separates=False),
+    # With more jobs, two cores delay the server and the handshakes so much that healthy pods are slow.
+    "measurement": Kind(measurement.cases(), jobs=9, separates=True),
+}
 
 
 @dataclass(frozen=True)
@@ -48,22 +44,26 @@ class Run:
     case: Case
     adapter: Adapter
     mode: str
+    port: int  # The twin has the next.
 
     def __str__(self) -> str:
         return f"{self.case.name}, {self.adapter.name}, {self.mode}"
 
 
 def plan(arguments: argparse.Namespace, available: list[Adapter]) -> list[Run]:
-    """Outside the gate, a case that does not need `balance` also runs without it."""
-    is_gate = arguments.cases == ["gate"]
-    names = arguments.adapters.split(",") if arguments.adapters else GATE_ADAPTERS if is_gate else ["*"]
-    runs = []
-    for case in CASES:
-        for adapter in available:
-            modes = ["balanced"] if is_gate or case.needs_balance else ["balanced", "guarded"]
-            if known.matches(case.name, GATE_CASES if is_gate else arguments.cases) and known.matches(adapter.name, names):
-                runs += [Run(case, adapter, mode) for mode in modes]
-    return runs
+    """With `--all`, a case that does not need `balance` also runs without it."""
+    if arguments.adapters:
+        chosen = [each for each in available if known.matches(each.name, arguments.adapters.split(","))]
+    else:
+        chosen = [each for each in available if arguments.all or not each.is_extra]
+    ports = itertools.count(FIRST_PORT, 2)
+    return [
+        Run(case, adapter, mode, next(ports))
+        for case in KINDS[arguments.kind].cases
+        if known.matches(case.name, arguments.cases) and (arguments.all or not case.is_extra)
+        for adapter in chosen
+        for mode in (["balanced", "guarded"] if arguments.all and not case.needs_balance else ["balanced"])
+    ]
 
 
 async def compare(stage: Stage, run: Run) -> tuple[Result, str]:
@@ -71,7 +71,7 @@ async def compare(stage: Stage, run: Run) -> tuple[Result, str]:
     case, twins = run.case, list[Trial]()
 
     async def play(mode: str) -> Trial:
-        async with stage.trial(case, run.adapter, mode) as trial:
+        async with stage.trial(case, run.adapter, mode, run.port + (mode == "plain")) as trial:
             twins.append(trial)
             await case.script(trial)
         if mode != "plain" and case.needs_balance:
@@ -79,12 +79,14 @@ async def compare(stage: Stage, run: Run) -> tuple[Result, str]:
                 each.is_over = True
         return trial
 
-    trials = [asyncio.create_task(play(mode)) for mode in ([run.mode] if case.mostly_waits else [run.mode, "plain"])]
+    trials = [asyncio.create_task(play(mode)) for mode in ([run.mode, "plain"] if case.has_twin else [run.mode])]
     try:
         played = await asyncio.wait_for(asyncio.gather(*trials), RUN_TIMEOUT)
     except UnsupportedError:
         await asyncio.wait(trials)
         return Result.CANNOT_RUN, ""
+    except UnmetError as error:
+        return Result.FAILS, str(error)
     except TimeoutError:
         raise TimeoutError(
             *(f"{'plain' if each.is_plain else run.mode}: {each.lost()[-3:]}" for each in twins if each.lost())
@@ -94,7 +96,7 @@ async def compare(stage: Stage, run: Run) -> tuple[Result, str]:
     return Result.FAILS if faults else Result.PASSES, "; ".join([figures, *faults])
 
 
-async def run_all(stage: Stage, runs: list[Run], rows: list[known.Row], jobs: int) -> list[str]:
+async def run_all(stage: Stage, runs: list[Run], rows: list[known.Row], jobs: int, *, separates: bool) -> list[str]:
     """Returns the differences from the table."""
     room, results, differences = asyncio.Semaphore(jobs), Counter[Result](), list[str]()
 
@@ -120,11 +122,14 @@ async def run_all(stage: Stage, runs: list[Run], rows: list[known.Row], jobs: in
             f"{run}: {each}: {details}" for each in known.differences(rows, run.case.name, run.adapter.name, result)
         )
 
-    # Beside the other cases, the server's handshakes are often late, and an adapter then sends its test to another pod.
-    await asyncio.gather(*(check(run) for run in runs if run.case.mostly_waits))
-    await asyncio.gather(*(check(run) for run in runs if not (run.case.mostly_waits or run.case.has_own_caller)))
-    room = asyncio.Semaphore(min(jobs, OWN_CALLER_JOBS))
-    await asyncio.gather(*(check(run) for run in runs if run.case.has_own_caller))
+    if separates:
+        # Beside the other cases, the server's handshakes are often late, and an adapter then sends its test to another pod.
+        await asyncio.gather(*(check(run) for run in runs if run.case.mostly_waits))
+        await asyncio.gather(*(check(run) for run in runs if not (run.case.mostly_waits or run.case.has_own_caller)))
+        room = asyncio.Semaphore(min(jobs, OWN_CALLER_JOBS))
+        await asyncio.gather(*(check(run) for run in runs if run.case.has_own_caller))
+    else:
+        await asyncio.gather(*map(check, runs))
     print(", ".join(f"{result.value}: {results[result]}" for result in Result))
     return differences
 
@@ -132,24 +137,29 @@ async def run_all(stage: Stage, runs: list[Run], rows: list[known.Row], jobs: in
 async def main(arguments: argparse.Namespace) -> list[str]:
     available = adapters(arguments.built)
     page = Path(__file__).with_name("README.md").read_text()
-    rows = known.parse(page, [case.name for case in CASES], [adapter.name for adapter in available])
+    rows = known.parse(
+        page, [case.name for kind in KINDS.values() for case in kind.cases], [adapter.name for adapter in available]
+    )
     if not (runs := plan(arguments, available)):
         return ["no case and adapter have these names"]
     async with AsyncExitStack() as cleanup:
         stage = Stage(Path(cleanup.enter_context(tempfile.TemporaryDirectory())), arguments.programs, cleanup)
-        await stage.start()
-        return await run_all(stage, runs, rows, arguments.jobs)
+        await stage.start({run.port: run.case.policy for run in runs})
+        kind = KINDS[arguments.kind]
+        return await run_all(stage, runs, rows, arguments.jobs or kind.jobs, separates=kind.separates)
 
 
 if __name__ == "__main__":
     parser = argparse.ArgumentParser(prog="tests/http-adapters", description=__doc__)
-    parser.add_argument("cases", nargs="*", default=["*"], help="patterns such as 'idle/*', or gate")
-    parser.add_argument("--adapters", help="comma-separated patterns such as 'okhttp-*,go'")
+    parser.add_argument("kind", choices=KINDS, help="measurements need an otherwise idle machine")
+    parser.add_argument("cases", nargs="*", default=["*"], help="patterns such as 'idle/*'")
     parser.add_argument(
-        "--jobs", type=int, default=JOBS, help="the cases that run at once; thrice as many of those that mostly wait"
+        "--all", action="store_true", help="adds further variants of cases and clients, and runs without balance"
     )
+    parser.add_argument("--adapters", help="comma-separated patterns such as 'okhttp-*,go'")
+    parser.add_argument("--jobs", type=int, help="the cases that run at once; thrice as many of those that mostly wait")
     parser.add_argument("--built", type=Path, required=True, help=argparse.SUPPRESS)
     parser.add_argument("--programs", type=Path, required=True, help=argparse.SUPPRESS)
     # It warns of each write to a connection that a case has cut.
     logging.getLogger("asyncio").setLevel(logging.ERROR)
-    sys.exit("\n".join(sorted(asyncio.run(main(parser.parse_args())))) or None)
+    sys.exit("\n".join(sorted(asyncio.run(main(parser.parse_intermixed_args())))) or None)

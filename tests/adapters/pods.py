@@ -6,7 +6,6 @@ import itertools
 import socket
 import ssl
 import struct
-import time
 from collections import Counter
 from contextlib import suppress
 from dataclasses import dataclass
@@ -19,7 +18,6 @@ from protocols import Exchange, Http1, Http2
 NETWORK = "10.8.0"
 POD_ADDRESSES = [f"{NETWORK}.{number}" for number in range(11, 15)]
 VIRTUAL_ADDRESS = f"{NETWORK}.10"
-IDLE_LIMIT = 1.5  # Seconds.
 SO_ATTACH_FILTER, SO_DETACH_FILTER = 26, 27
 DROP_ALL = ctypes.create_string_buffer(struct.pack("HBBI", 0x06, 0, 0, 0))  # The BPF program `ret #0`.
 
@@ -32,10 +30,9 @@ class Fault(Enum):
     SILENT = "silent"  # Its machine is lost, so attempts to connect get no reply either.
 
 
-class Idle(Enum):
-    """What becomes of a connection after `IDLE_LIMIT`."""
+class Drop(Enum):
+    """What becomes of an idle connection."""
 
-    KEPT = "kept"
     CLOSED = "closed"
     CLOSED_UNNOTICED = "closed-unnoticed"  # The client learns of that only after it has sent its next request.
     FORGOTTEN = "forgotten"  # A load balancer resets it at its next request.
@@ -45,7 +42,6 @@ class Idle(Enum):
 class Layout:
     has_one_address: bool = False  # A virtual address, whose connections go to the pods in turn.
     is_http2: bool = False
-    idle: Idle = Idle.KEPT
     handshake: float = 0  # Its seconds.
     requests_per_connection: int | None = None  # Only with HTTP/1.1.
 
@@ -54,10 +50,18 @@ class Pod:
     def __init__(self, address: str) -> None:
         self.address = address
         self.fault: Fault | None = None
-        self.requests = 0
+        self.requests = self.accepted = 0
         self.connections: set[Connection] = set()
         self.is_responsive = asyncio.Event()
         self.is_responsive.set()
+
+
+@dataclass(frozen=True)
+class Arrival:
+    key: str
+    pod: Pod
+    connection: int  # They are numbered as they are accepted.
+    fault: Fault | None
 
 
 class Service:
@@ -67,7 +71,11 @@ class Service:
         self.requests: Counter[str] = Counter()  # By key.
         self.uploads: dict[str, int] = {}  # The length of each key's latest body.
         self.connections = 0
-        self.flows = answers.Flows()
+        self.arrivals: list[Arrival] = []
+        self.dropped: set[str] = set()  # The keys that have met a dropped connection.
+        self.holds = answers.Holds()
+        self.flows = answers.Flows(self.holds)
+        self.next_fault: Fault | None = None  # The pod that gets the next request falls sick.
         self.resets_every = 0  # Every nth request has its connection reset.
         self._turns = itertools.cycle(self.pods)
         self._listeners: dict[str, socket.socket] = {}
@@ -85,6 +93,9 @@ class Service:
         for pod in self.pods:
             pod.requests = 0
         return busiest
+
+    def used_connections(self) -> list[Connection]:
+        return [connection for pod in self.pods for connection in pod.connections if connection.served]
 
     def set_fault(self, pod: Pod, fault: Fault | None) -> None:
         before, pod.fault = pod.fault, fault
@@ -125,6 +136,7 @@ class Service:
                 line, _ = listener.accept()
                 pod = next(self._turns) if address == VIRTUAL_ADDRESS else self.pods[POD_ADDRESSES.index(address)]
                 self.connections += 1
+                pod.accepted += 1
                 self._tasks.add(task := asyncio.create_task(Connection(self, pod, line).run()))
                 task.add_done_callback(self._tasks.discard)
 
@@ -133,8 +145,8 @@ class Connection:
     def __init__(self, service: Service, pod: Pod, line: socket.socket) -> None:
         self._service, self._layout, self._pod, self._line = service, service.layout, pod, line
         self._writer: asyncio.StreamWriter | None = None
-        self._served = self._in_flight = 0
-        self._idle_since = 0.0
+        self._number, self.served = service.connections, 0
+        self._drop: Drop | None = None
 
     async def run(self) -> None:
         try:
@@ -150,6 +162,11 @@ class Connection:
             self._line.shutdown(socket.SHUT_WR)
         if self._writer:
             self._writer.transport.abort()
+
+    def drop(self, how: Drop) -> None:
+        self._drop = how
+        if how is Drop.CLOSED:
+            self.close()
 
     def _reset(self) -> None:
         with suppress(OSError):
@@ -170,44 +187,33 @@ class Connection:
         transport, _ = await loop.connect_accepted_socket(lambda: protocol, self._line, ssl=self._service.tls)
         self._writer = asyncio.StreamWriter(transport, protocol, reader, loop)
         self._pod.connections.add(self)
-        self._rest()
         await (Http2 if self._layout.is_http2 else Http1)(reader, self._writer).serve(self._handle)
 
-    def _rest(self) -> None:
-        self._idle_since = time.monotonic()
-        if self._layout.idle is Idle.CLOSED:
-            asyncio.get_running_loop().call_later(IDLE_LIMIT + 0.01, self._close_if_expired)
-
-    def _close_if_expired(self) -> None:
-        if self._has_expired():
-            self.close()
-
-    def _has_expired(self) -> bool:
-        is_idle = self._in_flight == 0 and time.monotonic() - self._idle_since >= IDLE_LIMIT
-        return is_idle and self._layout.idle is not Idle.KEPT
-
     async def _handle(self, exchange: Exchange) -> None:
-        if self._has_expired():
-            self._reset() if self._layout.idle is Idle.FORGOTTEN else self.close()
-            return
-        self._in_flight += 1
-        try:
-            await self._answer(exchange, dict(parse_qsl(urlsplit(exchange.target).query)))
-        finally:
-            self._in_flight -= 1
-            self._rest()
+        query = dict(parse_qsl(urlsplit(exchange.target).query))
+        if self._drop:
+            self._service.dropped.add(query["key"])
+            self._reset() if self._drop is Drop.FORGOTTEN else self.close()
+        else:
+            await self._answer(exchange, query)
 
     async def _answer(self, exchange: Exchange, query: answers.Query) -> None:
         service, pod, key = self._service, self._pod, query["key"]
         service.requests[key] += 1
         pod.requests += 1
-        self._served += 1
+        self.served += 1
+        if service.next_fault:
+            service.set_fault(pod, service.next_fault)
+            service.next_fault = None
+        service.arrivals.append(Arrival(key, pod, self._number, pod.fault))
         is_reset = service.resets_every and service.requests.total() % service.resets_every == 0
         first = query.get("first") if service.requests[key] == 1 else None
-        headers = [("connection", "close")] if self._served == self._layout.requests_per_connection else []
+        headers = [("connection", "close")] if self.served == self._layout.requests_per_connection else []
         service.uploads[key] = await exchange.receive()
         await pod.is_responsive.wait()
-        if is_reset or first == "reset":
+        if "hold" in query:
+            await service.holds.arrive(query["hold"]).wait()
+        if is_reset or pod.fault is Fault.REFUSES or first == "reset":
             self._reset()
         elif first:
             await answers.send(exchange, int(first), [*headers, ("retry-after", "0")])

@@ -4,8 +4,6 @@ It must run in network and mount namespaces of its own.
 """
 
 import asyncio
-import itertools
-import json
 import os
 import ssl
 import subprocess
@@ -17,21 +15,21 @@ from adapters import Adapter
 from callers import Caller
 from names import Names
 from pods import NETWORK, Service
-from trial import Case, Trial
+from relay import Relay
+from trial import DEADLINE, Case, Trial
+
+from agent import Agent
 
 DOMAIN = "pods.test"
 FIRST_PORT = 11_000  # fetch refuses some lower ones.
-START_TIMEOUT = 60  # Seconds.
 
 
 class Stage:
     def __init__(self, folder: Path, programs: Path, cleanup: AsyncExitStack) -> None:
-        self._folder, self._programs, self._cleanup = folder, programs, cleanup
+        self._folder, self._cleanup, self._agent = folder, cleanup, Agent(folder, programs)
         self._callers: dict[str, asyncio.Task[Caller]] = {}
-        self._environment = {"HOME": str(folder), "PATH": os.environ["PATH"], "BREAKERD_SOCKET": f"{folder}/agent.sock"}
+        self._environment = {"HOME": str(folder), "PATH": os.environ["PATH"]}
         self._environment |= dict.fromkeys(("SSL_CERT_FILE", "NODE_EXTRA_CA_CERTS"), f"{folder}/cert.pem")
-        self._config, self._policies, self._reloading = folder / "agent.yaml", dict[str, object](), asyncio.Lock()
-        self._config.write_text("{}")
         (folder / "resolv.conf").write_text("nameserver 127.0.0.1\n")
         for command in (
             "mount --bind resolv.conf /etc/resolv.conf",
@@ -41,28 +39,24 @@ class Stage:
             f"-subj /CN=pods -addext subjectAltName=DNS:*.{DOMAIN}",
         ):
             subprocess.run(command.split(), cwd=folder, check=True, capture_output=True)
-        self._names, self._ports = Names(), itertools.count(FIRST_PORT)
+        self._names = Names()
         self._tls = {is_http2: self._tls_context("h2" if is_http2 else "http/1.1") for is_http2 in (False, True)}
 
-    async def start(self) -> None:
-        agent = await asyncio.create_subprocess_exec(
-            self._programs / "breakerd",
-            *(f"--socket={self._environment['BREAKERD_SOCKET']}", "--gossip-listen=off", "--http-listen=off"),
-            f"--config={self._config}",
-            env=self._environment,
-            stderr=subprocess.DEVNULL,
-        )
-        self._cleanup.push_async_callback(agent.wait)
-        self._cleanup.callback(agent.kill)
-        await asyncio.wait_for(self._wait_for_agent(), START_TIMEOUT)
+    async def start(self, policies: Mapping[int, Mapping[str, object]]) -> None:
+        """Takes the policies of the services, by their ports."""
+        async with asyncio.timeout(DEADLINE):
+            await self._agent.start({f"{_host(port)}:{port}": each for port, each in policies.items() if each}, self._cleanup)
 
     @asynccontextmanager
-    async def trial(self, case: Case, adapter: Adapter, mode: str) -> AsyncIterator[Trial]:
-        port = next(self._ports)
-        caller = await self._caller(adapter, f"{adapter.name}-{port}" if case.has_own_caller else adapter.name)
+    async def trial(self, case: Case, adapter: Adapter, mode: str, port: int) -> AsyncIterator[Trial]:
+        relay = Relay(self._folder / f"{port}.sock", self._agent.socket) if case.is_overheard else None
+        name = f"{adapter.name}-{port}" if case.has_own_caller else adapter.name
+        caller = await self._caller(adapter, name, relay.path if relay else self._agent.socket)
         client, _ = await caller.ask("open", mode=mode, http2=int(case.layout.is_http2), **case.client)
         service = Service(case.layout, port, self._tls[case.layout.is_http2] if adapter.has_tls else None)
-        trial = Trial(caller, client, service, f"s{port}.{DOMAIN}", self, is_plain=mode == "plain")
+        trial = Trial(caller, client, service, _host(port), self._names, None if mode == "plain" else self._agent)
+        if relay:
+            trial.overheard = relay.heard
         trial.publish(service.addresses)
         try:
             yield trial
@@ -72,35 +66,11 @@ class Stage:
         finally:
             service.close()
 
-    def publish(self, host: str, addresses: list[str]) -> None:
-        self._names.addresses[host] = addresses
-
-    def lookups(self, host: str) -> int:
-        return self._names.lookups[host]
-
-    async def set_policy(self, name: str, policy: Mapping[str, object]) -> None:
-        async with self._reloading:
-            self._policies[name] = {"circuit_breaker": policy}
-            self._config.write_text(json.dumps({"services": self._policies}))
-            if not await self.breakerctl("reload"):
-                raise RuntimeError(f"the agent has refused the policy {policy}")
-
-    async def breakerctl(self, *arguments: str) -> bytes:
-        """Returns its output, or nothing if it fails."""
-        process = await asyncio.create_subprocess_exec(
-            self._programs / "breakerctl",
-            *("--format=json", "--deadline=10s", *arguments),
-            env=self._environment,
-            stdout=subprocess.PIPE,
-            stderr=subprocess.DEVNULL,
-        )
-        output, _ = await process.communicate()
-        return b"" if process.returncode else output
-
-    async def _caller(self, adapter: Adapter, name: str) -> Caller:
+    async def _caller(self, adapter: Adapter, name: str, socket: Path) -> Caller:
         async def start() -> Caller:
             log = self._folder / f"{name}.log"
-            caller = await Caller.start(adapter.command, self._environment | adapter.environment, log)
+            environment = self._environment | adapter.environment | {"BREAKERD_SOCKET": str(socket)}
+            caller = await Caller.start(adapter.command, environment, log)
             self._cleanup.push_async_callback(caller.stop)
             return caller
 
@@ -108,12 +78,12 @@ class Stage:
             self._callers[name] = asyncio.create_task(start())
         return await self._callers[name]
 
-    async def _wait_for_agent(self) -> None:
-        while not await self.breakerctl("status"):  # noqa: ASYNC110 - another process has no event
-            await asyncio.sleep(0.1)
-
     def _tls_context(self, protocol: str) -> ssl.SSLContext:
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
         context.load_cert_chain(self._folder / "cert.pem", self._folder / "key.pem")
         context.set_alpn_protocols([protocol])
         return context
+
+
+def _host(port: int) -> str:
+    return f"s{port}.{DOMAIN}"

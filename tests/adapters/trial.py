@@ -2,20 +2,25 @@
 
 import asyncio
 import itertools
-import json
+import math
 import time
 from collections import Counter
 from collections.abc import Awaitable, Callable, Iterator, Mapping
 from contextlib import contextmanager
-from dataclasses import dataclass, field
-from typing import Any, Protocol
+from dataclasses import dataclass, field, replace
+from typing import Any
 from urllib.parse import urlencode
 
 import answers
 from callers import Caller
+from names import Names
 from pods import Layout, Pod, Service
 
-PATIENT = 30.0  # Seconds, the timeout of a call that is not meant to reach it.
+from agent import Agent, Status
+
+DEADLINE = 120  # Seconds. It only reports a condition that never comes true.
+PATIENT = 600  # Seconds, the timeout of a call that is not meant to reach it.
+POLL = 0.2  # Seconds.
 OPTIONS_OF_SEND = ("upload", "source", "read", "pause", "around", "cancel")
 
 
@@ -25,24 +30,31 @@ class Call:
     phase: str
     upload: int
     began: float = field(default_factory=time.monotonic)
+    ended: float = math.inf
     answer: str = "unfinished"
     is_served: bool = False
     is_spared: bool = False  # Whether the case itself cuts it short, so that the twin may lose it.
 
+    @property
+    def seconds(self) -> float:
+        """At least the duration that the adapter has seen."""
+        return self.ended - self.began
 
-class Operator(Protocol):
-    def publish(self, host: str, addresses: list[str]) -> None: ...
-    def lookups(self, host: str) -> int: ...
-    async def set_policy(self, name: str, policy: Mapping[str, object]) -> None: ...
-    async def breakerctl(self, *arguments: str) -> bytes: ...
+    @property
+    def is_rejected(self) -> bool:
+        return self.answer.startswith("rejected")
+
+
+class UnmetError(Exception):
+    """A script has waited in vain."""
 
 
 class Trial:
-    """Both trials of a case number their calls alike."""
+    """Both trials of a case number their calls alike. The twin has no agent."""
 
-    def __init__(self, caller: Caller, client: str, service: Service, host: str, operator: Operator, *, is_plain: bool) -> None:
-        self._caller, self._client, self._operator, self._host = caller, client, operator, host
-        self.service, self.is_plain = service, is_plain
+    def __init__(self, caller: Caller, client: str, service: Service, host: str, names: Names, agent: Agent | None) -> None:
+        self._caller, self._client, self._host, self._names, self._agent = caller, client, host, names, agent
+        self.service, self.is_plain = service, agent is None
         self.name = f"{host}:{service.port}"
         self.origin, self.other_origin = (
             f"{'https' if service.tls else 'http'}://{each}{self.name}" for each in ("", "other-")
@@ -51,28 +63,30 @@ class Trial:
         self.errors: Counter[str] = Counter()
         self.phase = "warm-up"
         self.waiting = self.most_waiting = 0
-        self.status: Mapping[str, Any] = {}  # The agent's, of the service at the end.
+        self.status: Status = {}  # The agent's, of the service at the end.
         self.verdicts: list[str] = []  # The agent's, at each `note_verdict`.
         self.unmet: list[str] = []  # What the script has waited for in vain.
+        self.overheard = bytearray()  # What the caller has sent to the agent, if the case asks for that.
         self.is_over = False  # Set for a twin that would only keep waiting for timeouts.
 
     def publish(self, addresses: list[str]) -> None:
         for host in (self._host, f"other-{self._host}"):
-            self._operator.publish(host, addresses)
+            self._names.addresses[host] = addresses
 
     def lookups(self) -> int:
-        return self._operator.lookups(self._host)
+        return self._names.lookups[self._host]
 
-    async def read_status(self) -> Mapping[str, Any]:
-        status: Mapping[str, Any] = json.loads(await self._operator.breakerctl("status", self.name))["services"][0]
+    async def read_status(self) -> Status:
+        """Waits until the agent has heard of the service."""
+        assert self._agent
+        async with asyncio.timeout(DEADLINE):
+            while not (status := await self._agent.status(self.name)):  # noqa: ASYNC110 - another process has no event
+                await asyncio.sleep(POLL)
         return status
 
     async def note_verdict(self) -> None:
         if not self.is_plain:
             self.verdicts.append((await self.read_status())["health"]["verdict"])
-
-    async def set_policy(self, **policy: object) -> None:
-        await self._operator.set_policy(self.name, policy)
 
     async def is_named(self, pod: Pod) -> bool:
         """Returns whether the agent names the pod as an outlier."""
@@ -80,12 +94,13 @@ class Trial:
         return any(each["instance"] == f"{pod.address}:{self.service.port}" for each in outliers)
 
     async def force_open(self, pod: Pod) -> None:
-        await self._operator.breakerctl("force-open", f"{self.name}/{pod.address}:{self.service.port}", "--for=5m")
+        if self._agent:
+            await self._agent.force_open(f"{self.name}/{pod.address}:{self.service.port}")
 
     @contextmanager
-    def throttled(self) -> Iterator[None]:
-        """Leaves the caller a tenth of the time. It must be the trial's own."""
-        throttling = asyncio.create_task(self._caller.throttle())
+    def throttled(self, share: float) -> Iterator[None]:
+        """Leaves the caller this share of the time. It must be the trial's own."""
+        throttling = asyncio.create_task(self._caller.throttle(share))
         try:
             yield
         finally:
@@ -94,7 +109,62 @@ class Trial:
     def lost(self, *phases: str) -> list[Call]:
         return [call for call in self.calls if not call.is_served and (call.phase in phases or not phases)]
 
-    def call(self, *, timeout: float = PATIENT, attempts: int = 1, is_spared: bool = False, **options: Any) -> Awaitable[None]:
+    async def until(
+        self,
+        what: str,
+        is_met: Callable[[], bool | Awaitable[bool]],
+        step: Callable[[], Awaitable[object]] = lambda: asyncio.sleep(POLL),
+        deadline: float = DEADLINE,
+    ) -> None:
+        """Repeats the step until the condition is met."""
+        end = time.monotonic() + deadline
+        while not (met if isinstance(met := is_met(), bool) else await met):
+            if time.monotonic() >= end:
+                raise UnmetError(
+                    f"expected {what}; the last calls ended with {[call.answer[:100] for call in self.calls[-3:]]}"
+                )
+            await step()
+
+    async def until_status(self, what: str, is_met: Callable[[Status], bool]) -> None:
+        async def is_shown() -> bool:
+            return is_met(await self.read_status())
+
+        if not self.is_plain:
+            await self.until(what, is_shown)
+
+    async def until_served(self, count: int, pause: float = 0.05, **options: Any) -> None:
+        """Makes serial calls until this many in a row are served."""
+        await self.serial(count, pause, **options)
+        await self.until(
+            f"{count} served calls in a row",
+            lambda: all(call.is_served for call in self.calls[-count:]),
+            lambda: self.serial(1, pause, **options),
+        )
+
+    async def hold(self, count: int, name: str, at: str = "hold", **options: Any) -> Awaitable[object]:
+        """Starts calls that the server holds `at` a parameter of `answers`, and waits until it does, or one of them ends.
+
+        The result waits for their end.
+        """
+        calls = [self.call(**{at: name} | options) for _ in range(count)]
+        arrival = asyncio.create_task(self.service.holds.wait_for(name, count))
+        await asyncio.wait([arrival, *calls], timeout=DEADLINE, return_when=asyncio.FIRST_COMPLETED)
+        if arrival.cancel() and not any(call.done() for call in calls):
+            raise UnmetError(f"expected {count} calls at once at the server")
+        return asyncio.gather(*calls)
+
+    async def release(self, name: str, *calls: Awaitable[object]) -> None:
+        self.service.holds.release(name)
+        await asyncio.gather(*calls)
+
+    async def together(self, count: int, **options: Any) -> None:
+        """Makes calls that all reach the server before any is answered."""
+        name = f"together-{len(self.calls)}"
+        await self.release(name, await self.hold(count, name, **options))
+
+    def call(
+        self, *, timeout: float = PATIENT, attempts: int = 1, is_spared: bool = False, **options: Any
+    ) -> asyncio.Task[None]:
         """Starts a call. `options` are those of the caller's `send`, and the parameters of `answers`.
 
         The program makes up to `attempts` while the call fails without a response. Like most, it gives up at a rejection.
@@ -129,7 +199,6 @@ class Trial:
 
     async def _send(self, call: Call, query: answers.Query, sent: dict[str, Any], seconds: float, attempts: int) -> None:
         url = f"{self.origin}/?{urlencode(query)}"
-        length = answers.body_length(query) if sent.get("read") in (None, "events") else 0
         self.waiting += 1
         self.most_waiting = max(self.most_waiting, self.waiting)
         for _ in range(attempts):
@@ -141,6 +210,9 @@ class Trial:
                 break
             self.errors[" ".join(words[1:])[:100]] += 1
         self.waiting -= 1
+        call.ended = time.monotonic()
+        length = answers.body_length(query) + self.service.flows.extra_bytes[call.key]
+        length = length if sent.get("read") in (None, "events") else 0
         call.is_served = call.answer == f"answered 200 {length}"
         if call.is_served and (received := self.service.uploads[call.key]) != call.upload:
             call.is_served, call.answer = False, f"the server got {received} of {call.upload} bytes"
@@ -157,9 +229,26 @@ class Case:
     judge: Judge
     layout: Layout = field(default_factory=Layout)
     client: Mapping[str, object] = field(default_factory=dict)  # The options of the caller's `open`.
+    policy: Mapping[str, object] = field(default_factory=dict)  # The agent's, for the service.
     needs_balance: bool = False
-    mostly_waits: bool = False  # For the agent. Such cases run together before the others, each as its own twin.
-    has_own_caller: bool = False  # It then runs after the other cases, because starting the callers would delay those.
+    has_twin: bool = True  # Otherwise the judge gets the adapter's trial twice.
+    mostly_waits: bool = False  # For the agent, so that many such cases can run at once.
+    has_own_caller: bool = False
+    is_overheard: bool = False  # Only with its own caller.
+    is_extra: bool = False  # A further variant, which runs only with `--all`.
+
+
+def over_both(case: Case, extra: str | None = None) -> list[Case]:
+    """Returns a case for each protocol. `extra` names one that runs only with `--all`."""
+    return [
+        replace(
+            case,
+            name=f"{case.name}/{protocol}",
+            layout=replace(case.layout, is_http2=protocol == "h2"),
+            is_extra=case.is_extra or protocol == extra,
+        )
+        for protocol in ("h1", "h2")
+    ]
 
 
 def describe(calls: list[Call]) -> str:

@@ -6,9 +6,11 @@ import time
 from collections.abc import Awaitable, Callable, Iterator
 from functools import partial
 
+from judges import within
 from pods import Fault, Layout, Pod
-from sick import BOTH, within
 from trial import Case, Trial
+
+from measurement.sick import BOTH
 
 # In seconds. A broken pod gets only tests after OUT_AFTER, and the agent asks for one every 15 to 20 s.
 OUT_AFTER, TEST_PAUSE_MIN, TEST_PAUSE_MAX, NOTICED_WITHIN = 20, 10, 25, 30
@@ -104,7 +106,7 @@ def makes_single_tests(guarded: Trial, twin: Trial) -> Iterator[str]:
 
 
 def cases() -> Iterator[Case]:
-    waiting = partial(Case, needs_balance=True, mostly_waits=True)
+    waiting = partial(Case, needs_balance=True, mostly_waits=True, has_twin=False)
     for (name, traffic), is_http2 in itertools.product({"serial": serial, "idle-connections": bursts}.items(), BOTH):
         yield waiting(
             f"broken-pod/repaired/{name}/{'h2' if is_http2 else 'h1'}",

@@ -4,8 +4,8 @@ import asyncio
 import time
 from collections.abc import Iterator
 
+from judges import within
 from pods import Fault
-from sick import within
 from trial import Case, Trial
 
 WORKERS, BODY, BUSY_SECONDS = 50, 1 << 18, 8
@@ -19,7 +19,7 @@ async def work_hard(trial: Trial) -> None:
             await trial.call(timeout=60, size=BODY)
 
     await trial.serial(60)
-    with trial.throttled():
+    with trial.throttled(share=0.1):
         trial.phase, until = "busy", time.monotonic() + BUSY_SECONDS
         await asyncio.gather(*(work(until) for _ in range(WORKERS)))
 
@@ -30,7 +30,7 @@ def loses_nothing(guarded: Trial, twin: Trial) -> Iterator[str]:
 
 async def hang(trial: Trial) -> None:
     await trial.serial(60)
-    with trial.throttled():
+    with trial.throttled(share=0.1):
         await (await trial.start_steadily(RATE, STEADY_SECONDS, {"timeout": 60}))
         trial.phase, trial.most_waiting = "hang", 0
         for pod in trial.service.pods:

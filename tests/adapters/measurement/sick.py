@@ -5,8 +5,11 @@ import itertools
 from collections.abc import Iterator
 from functools import partial
 
+from judges import within
 from pods import Fault, Layout
-from trial import Case, Trial, describe
+from trial import Case, Trial
+
+from agent import counted_failures
 
 TIMEOUT = 2.0  # Seconds.
 RATE, LATENCY = 10, 0.25  # Of overlapping calls, a second and in seconds.
@@ -18,13 +21,6 @@ SERIAL_MAX, OVERLAPPING_MAX, MULTIPLEXED_MAX = 3, 10, 30
 # The same afterwards, of 20 or 30 calls. A test of the pod costs one, and a new connection can meet it again.
 LATER_MAX = 3
 BOTH = (False, True)
-
-
-def within(bounds: dict[str, int], guarded: Trial, _twin: Trial) -> Iterator[str]:
-    """`bounds` has the most lost calls of each phase."""
-    for phase, bound in bounds.items():
-        if len(lost := guarded.lost(phase)) > bound:
-            yield f"lost {describe(lost)} in the phase `{phase}`, against at most {bound}"
 
 
 async def sick_pod(trial: Trial, fault: Fault, *, overlaps: bool) -> None:
@@ -117,7 +113,7 @@ async def resets_under_load(trial: Trial, source: str | None) -> None:
 
 
 def shows_the_resets(guarded: Trial, _twin: Trial) -> Iterator[str]:
-    counted = sum(each["calls"] for each in guarded.status["failures"] if each["counts"])
+    counted = counted_failures(guarded.status).total()
     failed = [call for call in guarded.lost() if call.answer.startswith("failed")]
     if counted < 0.9 * len(failed) or not failed:
         yield f"the agent counted {counted} of {len(failed)} failures"

@@ -6,15 +6,14 @@ from functools import partial
 from typing import Any
 
 from answers import FlowFault
-from healthy import counts_no_failure, over_both
+from judges import counts_no_failure, within
 from pods import Layout
-from sick import within
-from trial import PATIENT, Case, Trial, describe
+from trial import Case, Trial, describe, over_both
 
 RATE, HEALTHY_RATE = 6, 4  # Calls a second. Each long stream costs the server a handshake.
 WORKERS = 8
 # In seconds. The timeout is far longer than a pause between two events, even on a busy machine.
-TIMEOUT, FOREVER, SICK_PHASE, RECOVERY_MAX = 3, 600, 6, 60
+TIMEOUT, LONG_TIMEOUT, FOREVER, SICK_PHASE, RECOVERY_MAX = 3, 30, 600, 6, 60
 READ_TIMEOUT = {"silence": TIMEOUT * 1000 - 200}
 # The most calls that may reach a sick service: of the 36 after the onset, or of all 72 if none times out.
 REACHED_MAX, WAITING_MAX = 24, 36
@@ -53,7 +52,6 @@ async def slow_first_data(trial: Trial) -> None:
 
 
 async def many_open_streams(trial: Trial) -> None:
-    await trial.set_policy(max_concurrent=2 * WORKERS)
     await usual_streams(trial, 6, [LONG])
 
 
@@ -116,7 +114,7 @@ def healthy_cases() -> Iterator[Case]:
     yield case("streams/sometimes-thinking", partial(usual_streams, seconds=12, kinds=[{"think": 8}, {}]))
     yield case("streams/slow-first-data/with-workers", slow_first_data)
     yield case("streams/slow-first-data/without-workers", slow_first_data, client={})
-    yield case("streams/many-open", many_open_streams, client={"workers": 2 * WORKERS})
+    yield case("streams/many-open", many_open_streams, client={"workers": 2 * WORKERS}, policy={"max_concurrent": 2 * WORKERS})
     readers: list[Options] = [{"pause": 2000}, {"pause": 3500} | TIMES_OUT, {"read": "first"}, {"read": "none"}]
     yield from over_both(
         case("streams/readers", partial(usual_streams, seconds=4, kinds=[{"flow": 3, "rate": 4} | each for each in readers]))
@@ -134,7 +132,7 @@ def sick_cases() -> Iterator[Case]:
     stall = partial(sick_streams, fault=FlowFault.STALLS_BEFORE_DATA)
     yield case(
         "sick-streams/long-timeout",
-        partial(stall, patience=PATIENT),
+        partial(stall, patience=LONG_TIMEOUT),
         judge=partial(spares_the_service, ["onset", "sick"], WAITING_MAX),
     )
     yield case("sick-streams/long-streams-after-the-repair", partial(stall, **LONG | {"flow": 8}))

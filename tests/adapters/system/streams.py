@@ -1,0 +1,73 @@
+"""The cases of event streams, whose service sends its headers on time, whether it is healthy or not."""
+
+import asyncio
+import itertools
+from collections.abc import Iterator
+from functools import partial
+from typing import Any
+
+from answers import FlowFault
+from judges import counts_no_failure, within
+from pods import Layout
+from trial import PATIENT, Case, Trial, over_both
+
+WORKERS = 8
+STREAM: dict[str, Any] = {"type": "text/event-stream", "flow": 0.1, "read": "events"}
+QUIET = 2  # Seconds, or more. Calls that hold the workers for so long get further ones rejected.
+PROBES = 3
+# One success ends an outage, so a probe that is reported too early shows at once.
+TRIPPING = {
+    "failure_threshold": 3,
+    "recovery_timeout": "1s",
+    "backoff": {"multiplier": 1},
+    "success_threshold": 1,
+    "ramp": "off",
+}
+
+
+async def slow_first_data(trial: Trial) -> None:
+    """More streams than workers wait for their first data. They begin in turn, so only one can wait for its headers."""
+    await trial.serial(12)
+    streams = [await trial.hold(1, "data", at="hold_data", **STREAM) for _ in range(WORKERS)]
+    await asyncio.sleep(QUIET)
+    streams += [await trial.hold(1, "data", at="hold_data", **STREAM) for _ in range(WORKERS // 2)]
+    await trial.until_status("no stream in flight", lambda status: status["in_flight"] == 0)
+    await trial.release("data", *streams)
+
+
+async def sick_streams(trial: Trial, fault: FlowFault) -> None:
+    def has_failed_probes() -> bool:
+        """Each of the latest streams that reached the service lies between two rejections."""
+        runs = [
+            (is_rejected, len(list(run))) for is_rejected, run in itertools.groupby(call.is_rejected for call in trial.calls)
+        ]
+        return len(runs) > 2 * PROBES and runs[-1][0] and runs[-2 * PROBES :: 2] == [(False, 1)] * PROBES
+
+    stream = STREAM | ({"around": trial.name} if fault is FlowFault.ERROR_EVENT else {})
+    # The library learns that the service's streams are prompt, and end by themselves.
+    await trial.serial(10, pause=0, **stream)
+    trial.phase = "sick"
+    trial.service.flows.set_fault(fault)
+    # A stall after data is a silence of four times the longest that the library has seen.
+    longest = max(call.seconds for call in trial.calls)
+    timeout = {FlowFault.STALLS_BEFORE_DATA: 1.5, FlowFault.STALLS_AFTER_DATA: 2 + 4 * longest}.get(fault, PATIENT)
+    await trial.until(
+        f"{PROBES} failed probes in a row", has_failed_probes, lambda: trial.serial(1, 0.1, timeout=timeout, **stream)
+    )
+    await trial.until_status("a verdict other than healthy", lambda status: status["health"]["verdict"] != "healthy")
+    trial.phase = "recovery"
+    trial.service.flows.set_fault(None)
+    await trial.until_served(5, **stream)
+    await trial.until_status("a closed breaker", lambda status: status["state"] == "closed")
+
+
+def cases() -> Iterator[Case]:
+    case = partial(Case, layout=Layout(has_one_address=True), has_twin=False)
+    for fault in FlowFault:
+        script, is_extra = partial(sick_streams, fault=fault), fault is FlowFault.STALLS_AFTER_DATA
+        sick = case(
+            f"failing-streams/{fault.value}", script, partial(within, {"warm-up": 0}), policy=TRIPPING, is_extra=is_extra
+        )
+        yield from over_both(sick, extra="h2")
+    reserve = {"adaptive_concurrency": "on"}
+    yield case("streams/held-first-data", slow_first_data, counts_no_failure, client={"workers": WORKERS}, policy=reserve)
