@@ -2,6 +2,7 @@
 
 import asyncio
 import json
+import os
 import subprocess
 from collections import Counter
 from collections.abc import Mapping
@@ -23,9 +24,10 @@ class Agent:
         config.write_text(json.dumps({"services": {name: {"circuit_breaker": each} for name, each in policies.items()}}))
         with log.open("wb") as errors:
             process = await asyncio.create_subprocess_exec(
-                self._program,
+                # The libraries decide without an agent that is silent for 250 ms.
+                *("nice", "--adjustment=-10", self._program),
                 *(f"--socket={self.socket}", "--gossip-listen=off", "--http-listen=off", f"--config={config}"),
-                env={"HOME": str(self._folder)},
+                env={"HOME": str(self._folder), "PATH": os.environ["PATH"]},
                 stdin=subprocess.DEVNULL,
                 stderr=errors,
             )

@@ -4,6 +4,7 @@ import argparse
 import asyncio
 import itertools
 import logging
+import signal
 import sys
 import tempfile
 from collections import Counter
@@ -33,7 +34,7 @@ class Kind:
 
 
 KINDS = {
-    "system": Kind(system.cases(), jobs=27, separates=False),
+    "system": Kind(system.cases(), jobs=18, separates=False),
     # With more jobs, two cores delay the server and the handshakes so much that healthy pods are slow.
     "measurement": Kind(measurement.cases(), jobs=9, separates=True),
 }
@@ -162,4 +163,5 @@ if __name__ == "__main__":
     parser.add_argument("--programs", type=Path, required=True, help=argparse.SUPPRESS)
     # It warns of each write to a connection that a case has cut.
     logging.getLogger("asyncio").setLevel(logging.ERROR)
+    signal.signal(signal.SIGTERM, signal.default_int_handler)  # Otherwise the agent would outlive the suite.
     sys.exit("\n".join(sorted(asyncio.run(main(parser.parse_intermixed_args())))) or None)

@@ -146,7 +146,8 @@ class Trial:
 
         The result waits for their end.
         """
-        calls = [self.call(**{at: name} | options) for _ in range(count)]
+        options[at] = name
+        calls = [self.call(**options) for _ in range(count)]
         arrival = asyncio.create_task(self.service.holds.wait_for(name, count))
         await asyncio.wait([arrival, *calls], timeout=DEADLINE, return_when=asyncio.FIRST_COMPLETED)
         if arrival.cancel() and not any(call.done() for call in calls):

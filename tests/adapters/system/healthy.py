@@ -92,10 +92,17 @@ async def unread_bodies(trial: Trial) -> None:
     """The agent would take calls that stay in flight for a hang. The held call shows that it has the latest count."""
     await trial.serial(6, read="none")
     await trial.serial(6, read="none", size=MEGABYTE // 4)
-    await trial.serial(6, read="never", flow=0.1, hold_data="never")
-    held = await trial.hold(1, "last")
-    await trial.until_status("only the held call in flight", lambda status: status["in_flight"] == 1)
-    await trial.release("last", held)
+    await trial.serial(6, read="never", flow=0.1, flow_until="never")
+    await trial.until("only the held call in flight", partial(is_alone_in_flight, trial))
+
+
+async def is_alone_in_flight(trial: Trial) -> bool:
+    """Each look has its own call, because a library does not count one that began while the agent was late."""
+    held = await trial.hold(1, name := f"alone-{len(trial.calls)}")
+    await asyncio.sleep(1)
+    in_flight: int = (await trial.read_status())["in_flight"]
+    await trial.release(name, held)
+    return in_flight == 1
 
 
 async def cancellations(trial: Trial) -> None:

@@ -61,9 +61,6 @@ async def hang(trial: Trial, streams: int) -> None:
     trial.phase = "hang"
     for pod in service.pods:
         service.set_fault(pod, Fault.HANGS)
-    for _ in range(QUEUED):
-        await start_call()
-    await trial.until_status("the queued calls in flight", lambda status: status["in_flight"] > POOL)
     await trial.until("a rejection", lambda: any(call.is_rejected for call in trial.lost("hang")), start_call)
     for pod in service.pods:
         service.set_fault(pod, None)

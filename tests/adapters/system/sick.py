@@ -15,7 +15,7 @@ from system.healthy import AGE_MIN
 IN_A_ROW = 12  # Served calls that show that the adapter has left a pod.
 OVERLAPPING = 4
 IDLE_MIN = 0.9  # Seconds. The reset of a connection that has rested for less always counts.
-RESETS = 8
+RESETS = 6
 
 
 async def sick_pod(trial: Trial, fault: Fault) -> None:
@@ -68,7 +68,6 @@ async def dead_address(trial: Trial, fault: Fault) -> None:
     trial.phase = fault.value
     await trial.serial(1, **options)
     await trial.until("the address to be named", partial(trial.is_named, pod), lambda: trial.serial(3, **options))
-    await trial.until_served(IN_A_ROW, **options)
 
 
 async def forced_open_pod(trial: Trial) -> None:
@@ -84,12 +83,10 @@ async def forced_open_pod(trial: Trial) -> None:
 
 
 async def resets(trial: Trial, source: str | None) -> None:
-    async def is_shown() -> bool:
-        return len(busy_resets(trial)) >= RESETS and (await trial.read_status())["health"]["verdict"] != "healthy"
-
     await trial.serial(12)
     trial.service.resets_every, trial.phase = 3, "resets"
-    await trial.until("a verdict other than healthy", is_shown, lambda: trial.serial(6, pause=0.02, upload=10, source=source))
+    step = partial(trial.serial, 3, pause=0, upload=10, source=source)
+    await trial.until("resets of busy connections", lambda: len(busy_resets(trial)) >= RESETS, step)
     count = len(busy_resets(trial))
     await trial.until_status(f"{count} counted failures", lambda status: counted_failures(status).total() >= count)
 

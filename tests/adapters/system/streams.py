@@ -1,7 +1,6 @@
 """The cases of event streams, whose service sends its headers on time, whether it is healthy or not."""
 
 import asyncio
-import itertools
 from collections.abc import Iterator
 from functools import partial
 from typing import Any
@@ -22,6 +21,7 @@ TRIPPING = {
     "backoff": {"multiplier": 1},
     "success_threshold": 1,
     "ramp": "off",
+    "half_open": {"permit_lease": "30s"},
 }
 
 
@@ -36,14 +36,20 @@ async def slow_first_data(trial: Trial) -> None:
 
 
 async def sick_streams(trial: Trial, fault: FlowFault) -> None:
-    def has_failed_probes() -> bool:
-        """Each of the latest streams that reached the service lies between two rejections."""
-        runs = [
-            (is_rejected, len(list(run))) for is_rejected, run in itertools.groupby(call.is_rejected for call in trial.calls)
-        ]
-        return len(runs) > 2 * PROBES and runs[-1][0] and runs[-2 * PROBES :: 2] == [(False, 1)] * PROBES
+    async def probe() -> None:
+        await trial.serial(1, 0.2, timeout=timeout, **stream)
+        if not trial.calls[-1].is_rejected:
+            states.append((await trial.read_status())["state"])
 
-    stream = STREAM | ({"around": trial.name} if fault is FlowFault.ERROR_EVENT else {})
+    def has_failed_probes() -> bool:
+        """The first of these streams may have tripped the breaker."""
+        return len(states) > PROBES and "closed" not in states[-PROBES - 1 :]
+
+    async def is_closed() -> bool:
+        return bool((await trial.read_status())["state"] == "closed")
+
+    states = list[str]()  # After each stream that has reached the sick service.
+    stream: dict[str, Any] = STREAM | ({"around": trial.name} if fault is FlowFault.ERROR_EVENT else {})
     # The library learns that the service's streams are prompt, and end by themselves.
     await trial.serial(10, pause=0, **stream)
     trial.phase = "sick"
@@ -51,14 +57,12 @@ async def sick_streams(trial: Trial, fault: FlowFault) -> None:
     # A stall after data is a silence of four times the longest that the library has seen.
     longest = max(call.seconds for call in trial.calls)
     timeout = {FlowFault.STALLS_BEFORE_DATA: 1.5, FlowFault.STALLS_AFTER_DATA: 2 + 4 * longest}.get(fault, PATIENT)
-    await trial.until(
-        f"{PROBES} failed probes in a row", has_failed_probes, lambda: trial.serial(1, 0.1, timeout=timeout, **stream)
-    )
+    await trial.until(f"{PROBES} failed probes in a row", has_failed_probes, probe)
     await trial.until_status("a verdict other than healthy", lambda status: status["health"]["verdict"] != "healthy")
     trial.phase = "recovery"
     trial.service.flows.set_fault(None)
+    await trial.until("a closed breaker", is_closed, partial(trial.serial, 1, 0.2, **stream))
     await trial.until_served(5, **stream)
-    await trial.until_status("a closed breaker", lambda status: status["state"] == "closed")
 
 
 def cases() -> Iterator[Case]:
