@@ -24,7 +24,7 @@ class Agent:
         config.write_text(json.dumps({"services": {name: {"circuit_breaker": each} for name, each in policies.items()}}))
         with log.open("wb") as errors:
             process = await asyncio.create_subprocess_exec(
-                # The libraries decide without an agent that is silent for 250 ms.
+                # The libraries leave an agent that is silent for over a second, and their calls may then count as abandoned.
                 *("nice", "--adjustment=-10", self._program),
                 *(f"--socket={self.socket}", "--gossip-listen=off", "--http-listen=off", f"--config={config}"),
                 env={"HOME": str(self._folder), "PATH": os.environ["PATH"]},

@@ -21,7 +21,6 @@ TRIPPING = {
     "backoff": {"multiplier": 1},
     "success_threshold": 1,
     "ramp": "off",
-    "half_open": {"permit_lease": "30s"},
 }
 
 
