@@ -25,7 +25,7 @@ class Agent:
         with log.open("wb") as errors:
             process = await asyncio.create_subprocess_exec(
                 # The libraries leave an agent that is silent for over a second, and their calls may then count as abandoned.
-                *("nice", "--adjustment=-10", self._program),
+                *("nice", "--adjustment=-5", self._program),
                 *(f"--socket={self.socket}", "--gossip-listen=off", "--http-listen=off", f"--config={config}"),
                 env={"HOME": str(self._folder), "PATH": os.environ["PATH"]},
                 stdin=subprocess.DEVNULL,

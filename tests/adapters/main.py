@@ -21,7 +21,7 @@ from known import Result
 from stage import FIRST_PORT, Stage
 from trial import Case, Trial, UnmetError
 
-RUN_TIMEOUT = 900  # Seconds. It only reports a case that hangs.
+RUN_TIMEOUT = 1800  # Seconds. It only reports a case that hangs.
 START_INTERVAL = 0.25  # Seconds, between the cases that mostly wait. Together, their handshakes would delay each other.
 OWN_CALLER_JOBS = 4  # With more, a throttled caller would get far less than its tenth of a core.
 

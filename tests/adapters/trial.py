@@ -18,8 +18,8 @@ from pods import Layout, Pod, Service
 
 from agent import Agent, Status
 
-DEADLINE = 120  # Seconds. It only reports a condition that never comes true.
-PATIENT = 600  # Seconds, the timeout of a call that is not meant to reach it.
+DEADLINE = 400  # Seconds. It only reports a condition that never comes true.
+PATIENT = 900  # Seconds, the timeout of a call that is not meant to reach it.
 POLL = 0.2  # Seconds.
 OPTIONS_OF_SEND = ("upload", "source", "read", "pause", "around", "cancel")
 

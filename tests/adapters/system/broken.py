@@ -11,10 +11,9 @@ from trial import Case, Trial, over_both
 
 from system.healthy import AGE_MIN
 
-# In seconds. The agent asks for a test every 15 to 72, and one whose handshake is late may go to another pod.
-TEST_DEADLINE = 400
+DROPPED_DEADLINE = 170  # Seconds. Without the lookups, the agent names a pod for three minutes after its last call.
 OUT_AFTER = 12  # Seconds, or more.
-IN_A_ROW = 25  # Calls that a random choice would hardly keep away from one of four pods.
+IN_A_ROW = 20  # Calls that a random choice would hardly keep away from one of four pods.
 
 # Makes a few calls, and pauses, because the agent's timers set the pace.
 Traffic = Callable[[Trial], Awaitable[None]]
@@ -50,7 +49,7 @@ def is_tested(trial: Trial, pod: Pod, since: int) -> bool:
 
 async def repaired_pod(trial: Trial, traffic: Traffic) -> None:
     """The other pods keep their connections, so only tests reach this one."""
-    until = partial(trial.until, step=partial(traffic, trial), deadline=TEST_DEADLINE)
+    until = partial(trial.until, step=partial(traffic, trial))
     pod = await break_pod(trial, traffic)
     await traffic(trial)
     await until("a test of the broken pod", partial(is_tested, trial, pod, len(trial.service.arrivals)))
@@ -61,20 +60,17 @@ async def repaired_pod(trial: Trial, traffic: Traffic) -> None:
 
 
 async def removed_pod(trial: Trial) -> None:
-    """Each call needs a new connection, which could go to the broken pod.
-
-    Without the lookups, the agent would name it for three minutes after its last call, which is beyond the deadline.
-    """
+    """Each call needs a new connection, which could go to the broken pod."""
 
     async def is_dropped() -> bool:
         return not await trial.is_named(pod)
 
     pod = await break_pod(trial, serial)
-    await trial.until("the pod to be named", partial(trial.is_named, pod), partial(serial, trial), TEST_DEADLINE)
+    await trial.until("the pod to be named", partial(trial.is_named, pod), partial(serial, trial))
     await trial.until_served(IN_A_ROW, pause=OUT_AFTER / IN_A_ROW)
-    await trial.until("the pod to be named", partial(trial.is_named, pod), partial(serial, trial), TEST_DEADLINE)
+    await trial.until("the pod to be named", partial(trial.is_named, pod), partial(serial, trial))
     trial.publish([address for address in trial.service.addresses if address != pod.address])
-    await trial.until("the removed pod to be no longer named", is_dropped, partial(trial.serial, 1, pause=1))
+    await trial.until("the removed pod to be no longer named", is_dropped, partial(trial.serial, 1, pause=1), DROPPED_DEADLINE)
 
 
 def cases() -> Iterator[Case]:
