@@ -1,6 +1,6 @@
 //! History is summed over all hosts, survives restarts, and shows which fallbacks helped.
 
-use breaker_client::wire::{Request, Response, State};
+use breaker_client::wire::{Request, Response};
 use breaker_tests::harness::{Agent, Cluster, policy, wait_for};
 use rustix::process::Signal;
 use serde_json::Value;
@@ -32,7 +32,6 @@ fn cluster_history_sums_its_hosts_and_survives_a_restart() {
         assert_ne!(dead.ctl(&["run", "pay", "--", "false"]).code, 0);
     }
     dead.ctl(&["run", "pay", "--fallback", "true", "--", "true"]).well();
-    wait_for("the probes", || (dead.service("pay").state != State::Open).then_some(()));
     wait_for("it to come back", || {
         let _ = dead.ctl(&["run", "pay", "--", "true"]);
         (week(3, dead, &["pay"]).0["recovered"] == 1).then_some(())

@@ -1,14 +1,14 @@
 //! What the README installs is there, and the manual's walk through a trip, command by command, prints what it says.
 //!
 //! The commands of the walk and what must follow are read from the page itself. Three things differ from a reader's terminal: the
-//! file that is missing at first lies in the test's directory, the breaker is Open for twenty seconds, and where the reader
+//! file that is missing at first lies in the test's directory, the breaker is Open for five seconds, and where the reader
 //! sleeps for half a minute the test waits until the breaker is HalfOpen. Times, and where lines end, are not compared.
 
 use std::path::Path;
 use std::process::Command;
 
 use breaker_client::wire::State;
-use breaker_tests::harness::{Agent, Ended, Plan, binaries, counting_policy, wait_for};
+use breaker_tests::harness::{Agent, Ended, Plan, binaries, policy, wait_for};
 use breaker_tests::tidy::root;
 use serde_json::Value;
 
@@ -86,7 +86,7 @@ fn agrees(step: &Step, printed: &str, file: &Path) {
 
 #[test]
 fn the_walk_gives_what_the_manual_says() {
-    let agent = Plan::new("web-07", &counting_policy("recovery_timeout: 20s")).start();
+    let agent = Plan::new("web-07", &policy("recovery_timeout: 5s")).start();
     let file = agent.plan().folder().join("demo.txt");
     let steps = walk();
     assert!(steps.len() >= 6, "the walk has {} commands", steps.len());
