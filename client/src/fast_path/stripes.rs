@@ -166,13 +166,17 @@ const STRIPES: usize = 32;
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Arc;
+    use std::sync::{Arc, Mutex};
     use std::thread;
 
     use super::*;
 
+    /// One test may take all indices, while the other needs a free one.
+    static INDICES: Mutex<()> = Mutex::new(());
+
     #[test]
     fn nothing_is_lost_however_many_threads_come_and_go() {
+        let _alone = INDICES.lock();
         let stripes = Arc::new(Stripes::default());
         for _ in 0..3 {
             let count = |stripes: Arc<Stripes>| {
@@ -195,6 +199,7 @@ mod tests {
 
     #[test]
     fn a_seat_is_free_again_when_its_thread_has_ended() {
+        let _alone = INDICES.lock();
         let index = || thread::spawn(|| THREAD_INDEX.with(|index| index.0)).join().unwrap();
         // Other tests' threads take indices too, but far fewer.
         assert!((0..10 * STRIPES).all(|_| index() < STRIPES));
