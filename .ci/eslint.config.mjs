@@ -1,4 +1,4 @@
-// The rules for the dashboard's scripts. tests/dashboard-lint copies this next to the tools.
+// The rules for the dashboard's scripts. tests/scripts/lint.sh copies this next to the tools.
 import js from "@eslint/js";
 import globals from "globals";
 

@@ -1,4 +1,4 @@
-"""The adapters, and the commands that start their callers. `tests/http-adapters` builds those."""
+"""The adapters, and the commands that start their callers. `tests/run` builds those."""
 
 import sys
 from dataclasses import dataclass, field

@@ -151,7 +151,7 @@ async def main(arguments: argparse.Namespace) -> list[str]:
 
 
 if __name__ == "__main__":
-    parser = argparse.ArgumentParser(prog="tests/http-adapters", description=__doc__)
+    parser = argparse.ArgumentParser(prog="tests/run adapters --", description=__doc__)
     parser.add_argument("kind", choices=KINDS, help="measurements need an otherwise idle machine")
     parser.add_argument("cases", nargs="*", default=["*"], help="patterns such as 'idle/*'")
     parser.add_argument(

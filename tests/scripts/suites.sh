@@ -28,10 +28,8 @@ run_adapters() {
 }
 
 check_adapters() {
-  local kind
-  for kind in "${kinds[@]}"; do
-    run_adapters "$kind" "${arguments[@]}"
-  done
+  ! has_kind system || run_adapters system "${arguments[@]}"
+  ! has_kind measurement || run_adapters measurement --all "${arguments[@]}"
 }
 
 check_compatibility() {

@@ -1,4 +1,4 @@
-"""Runs the simulations that tests/simulations selects, and judges their results."""
+"""Runs the simulations that tests/run selects, and judges their results."""
 
 import argparse
 import os

@@ -1,4 +1,4 @@
-"""The simulations of the gate and of the release tier, apart from those behind the manual's figures."""
+"""The simulations of the gate and of a release, apart from those behind the manual's figures."""
 
 from pathlib import Path
 

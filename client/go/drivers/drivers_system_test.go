@@ -1,6 +1,6 @@
 //go:build system
 
-// Package drivers tests real database drivers, a retry library and OpenTelemetry. Its system tests need tests/with-databases.
+// Package drivers tests real database drivers, a retry library and OpenTelemetry. Its system tests need tests/scripts/with-databases.
 package drivers
 
 import (
@@ -23,7 +23,7 @@ type call = func(context.Context) error
 func portOf(t *testing.T, variable string) string {
 	port := os.Getenv(variable)
 	if port == "" {
-		t.Fatal(variable, "is not set; run this test with tests/with-databases")
+		t.Fatal(variable, "is not set; run this test with tests/scripts/with-databases")
 	}
 	return port
 }

@@ -1,6 +1,6 @@
 """Real drivers against real servers. It needs the dependency group `drivers`. In the root of a clone:
 
-tests/with-databases env -C client/python python3 -m unittest tests.drivers
+tests/scripts/with-databases env -C client/python python3 -m unittest tests.drivers
 """
 
 import asyncio

@@ -1,6 +1,6 @@
 """The example of `agent/docs/flask.md`, with a real PostgreSQL. In the root of a clone:
 
-BREAKERD=$PWD/target/debug/breakerd tests/with-databases env -C client/python python3 -m unittest tests.flask_postgres
+BREAKERD=$PWD/target/debug/breakerd tests/scripts/with-databases env -C client/python python3 -m unittest tests.flask_postgres
 """
 
 import os

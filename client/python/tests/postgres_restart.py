@@ -1,6 +1,6 @@
 """A restart of PostgreSQL under a connection pool. It needs the dependency group `drivers`. In the root of a clone:
 
-BREAKERD=$PWD/target/debug/breakerd tests/with-databases env -C client/python python3 -m unittest tests.postgres_restart
+BREAKERD=$PWD/target/debug/breakerd tests/scripts/with-databases env -C client/python python3 -m unittest tests.postgres_restart
 """
 
 import logging

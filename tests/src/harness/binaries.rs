@@ -51,14 +51,14 @@ pub fn example(name: &str) -> PathBuf {
     program(&build(&["--features", "examples", "--example", name]).join("examples"), name)
 }
 
-/// A file that `tests/libraries` has built from the Java, Node or Go library.
+/// A file that `tests/run` has built from the Java, Node or Go library.
 ///
 /// # Panics
 /// If it is missing.
 pub fn library_program(name: &str) -> PathBuf {
     let path =
         binaries().breakerd.ancestors().nth(2).expect("it is in the target directory").join("libraries").join(name);
-    assert!(path.is_file(), "{} is missing: run tests/libraries", path.display());
+    assert!(path.is_file(), "{} is missing: use tests/run", path.display());
     path
 }
 

@@ -1,4 +1,4 @@
-//! Prerequisites of second-tier tests, and isolation from an agent that runs on the machine.
+//! Prerequisites of the external tests, and isolation from an agent that runs on the machine.
 
 use std::ffi::OsStr;
 use std::process::Command;
@@ -10,7 +10,7 @@ use super::ctl::program;
 /// # Panics
 /// If the effective user is not root.
 pub fn require_root() {
-    assert!(rustix::process::geteuid().is_root(), "this test needs root: run tests/second-tier as root");
+    assert!(rustix::process::geteuid().is_root(), "this test needs root");
 }
 
 /// A program that sees an empty `/run`, so that it cannot find the machine's agent at the system socket.

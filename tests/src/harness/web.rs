@@ -123,11 +123,11 @@ impl State {
         let mut head = Vec::new();
         let mut chunk = [0; 1024];
         while !head.windows(4).any(|end| end == b"\r\n\r\n") && head.len() < HEAD_MAX {
-            let read = stream.read(&mut chunk)?;
-            if read == 0 {
-                return Ok(());
+            match stream.read(&mut chunk) {
+                Ok(0) => return Ok(()),
+                Err(error) if error.kind() == std::io::ErrorKind::Interrupted => {}
+                read => head.extend_from_slice(&chunk[..read?]),
             }
-            head.extend_from_slice(&chunk[..read]);
         }
         self.requests.fetch_add(1, Ordering::SeqCst);
         let (status, body) = if self.fails.load(Ordering::SeqCst) {

@@ -1,5 +1,5 @@
 //! Calls in flight at a trip, probes and throttled calls: every view and metric must agree with the callers' own log.
-//! `external/eventful.rs` does the same for minutes of other events.
+//! `measurement/eventful.rs` does the same for minutes of other events.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! The checks against the last release. `tests/compatibility` builds their programs, and runs them.
+//! The checks against the last release. `tests/run compatibility` builds their programs, and runs them.
 //!
 //! They wait for conditions and assert no time or rate, so they can run on a busy machine.
 
@@ -31,7 +31,9 @@ impl Version {
             Self::Released => "BREAKERD_RELEASED",
             Self::Current => "BREAKERD_CURRENT",
         };
-        std::env::var_os(variable).unwrap_or_else(|| panic!("{variable} is not set: run tests/compatibility")).into()
+        std::env::var_os(variable)
+            .unwrap_or_else(|| panic!("{variable} is not set: use tests/run compatibility"))
+            .into()
     }
 
     fn program(self, name: &str) -> PathBuf {
@@ -39,7 +41,7 @@ impl Version {
             (Self::Current, "breakerd" | "breakerctl" | "conformance") => binaries().breakerd.with_file_name(name),
             _ => self.root().join("programs").join(name),
         };
-        assert!(path.is_file(), "{} is missing: run tests/compatibility", path.display());
+        assert!(path.is_file(), "{} is missing: use tests/run compatibility", path.display());
         path
     }
 }

@@ -14,7 +14,7 @@ const MISSPELT: &str = "config.circuit_breaker.failure_treshold=5";
 
 /// Installs the last release's chart, and upgrades it without its values.
 pub(crate) fn upgrade_from_the_release(cluster: &ControlPlane, kubelet: &mut Kubelet<'_>) {
-    let released = std::env::var("BREAKERD_RELEASED_CHART").expect("tests/second-tier names the last release's chart");
+    let released = std::env::var("BREAKERD_RELEASED_CHART").expect("tests/run packages names the last release's chart");
     kubelet.helm(&["install", &released, "--set", "applicationNamespaces={shop}"]).well();
     let keyring = || cluster.get("breakerd", "secret/breakerd")["data"].take();
     let before = keyring();

@@ -1,4 +1,4 @@
-// Guards pg, ioredis and node-redis against real servers. Run it under tests/with-databases.
+// Guards pg, ioredis and node-redis against real servers. Run it under tests/scripts/with-databases.
 
 import assert from "node:assert/strict";
 import { once } from "node:events";
@@ -12,7 +12,7 @@ import { createClient } from "redis";
 import { FakeClient } from "../../dist/index.js";
 import { until } from "../until.mjs";
 
-assert.ok(process.env.PGPORT && process.env.REDIS_PORT, "run this test under tests/with-databases");
+assert.ok(process.env.PGPORT && process.env.REDIS_PORT, "run this test under tests/scripts/with-databases");
 const redisAddress = { host: "127.0.0.1", port: Number(process.env.REDIS_PORT) };
 const ignore = () => {};
 

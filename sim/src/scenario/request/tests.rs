@@ -89,7 +89,7 @@ fn the_swarm_is_another_with_each_seed_and_over_in_time() {
     assert!(texts.len() > 1_100, "{}", texts.len());
 }
 
-/// These are the seeds of `tests/simulations`.
+/// These are the seeds of `tests/run simulations`.
 #[test]
 fn the_first_swarms_draw_every_pattern_and_every_difference_between_hosts() {
     let draw = |seed| Draw { seed, hosts: None, fabric: FabricKind::Memory };

@@ -1,4 +1,4 @@
-//! sqlx, with the PostgreSQL server of `tests/with-databases`.
+//! sqlx, with the PostgreSQL server of `tests/scripts/with-databases`.
 
 use std::time::Duration;
 
@@ -21,7 +21,7 @@ fn of_sqlx<T>(result: &sqlx::Result<T>) -> CallReport {
 }
 
 fn server() -> PgConnectOptions {
-    assert!(std::env::var_os("PG_CTL").is_some(), "run this with tests/with-databases");
+    assert!(std::env::var_os("PG_CTL").is_some(), "run this with tests/scripts/with-databases");
     PgConnectOptions::new_without_pgpass()
 }
 

@@ -31,7 +31,7 @@ import org.springframework.jdbc.datasource.DriverManagerDataSource;
 import redis.clients.jedis.Jedis;
 import redis.clients.jedis.Protocol.Command;
 
-/** The errors of real drivers. Run it through tests/with-databases, which provides the servers. */
+/** The errors of real drivers. Run it through tests/scripts/with-databases, which provides the servers. */
 @Timeout(120)
 @Tag("system")
 class DriversTest {
@@ -43,7 +43,7 @@ class DriversTest {
   private final FakeBreakerClient fake = new FakeBreakerClient();
 
   private static int port(String variable) {
-    return Integer.parseInt(Objects.requireNonNull(System.getenv(variable), "run this test through tests/with-databases"));
+    return Integer.parseInt(Objects.requireNonNull(System.getenv(variable), "run this test through tests/scripts/with-databases"));
   }
 
   private static String url(int port, String options) {
