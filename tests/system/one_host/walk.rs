@@ -39,7 +39,7 @@ fn ten_failures_in_a_row_open_the_breaker_and_three_successes_close_it_again() {
 #[test]
 fn real_service_gets_no_excess_calls_during_outage_and_recovery() {
     commands::real_service_gets_no_excess_calls_during_outage_and_recovery(Duration::from_mins(10), |agent| {
-        agent.end_open("shop")
+        agent.end_open("shop");
     });
 }
 

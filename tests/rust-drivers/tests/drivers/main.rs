@@ -1,4 +1,4 @@
-//! The README's classifiers, with the real errors of their clients. `tests/run drivers` runs this beside PostgreSQL.
+//! The README's classifiers, with the real errors of their clients. `tests/run frameworks` runs this beside PostgreSQL.
 
 mod aws;
 mod postgres;

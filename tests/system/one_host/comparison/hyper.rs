@@ -80,7 +80,7 @@ pub(super) async fn read<B: Body<Data: Debug, Error: Debug> + Unpin>(
         "unread" => {}
         // A shorter silence than the time so far would count as a flowing body.
         "stalled" => {
-            write!(seen, "{:?}", (next().await, timeout(began.elapsed() + MOMENT, next()).await)).expect("a string")
+            write!(seen, "{:?}", (next().await, timeout(began.elapsed() + MOMENT, next()).await)).expect("a string");
         }
         _ => {
             while let Some(frame) = next().await {
