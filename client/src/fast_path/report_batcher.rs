@@ -122,12 +122,12 @@ impl ReportBatcher {
     /// Checks the agent's heartbeat and returns the reports that are due.
     pub(crate) fn look(&mut self, now: Instant, beat: u64) -> Vec<Request> {
         match self.beat {
-            Some((before, since)) if before == beat && now - since >= BEAT_MAX => {
-                let withdrawals = self.withdraw_in_flight();
+            Some((before, since)) if before == beat && now - since >= BEAT_MAX && !self.watched.is_empty() => {
+                // This is the last read of the successes. Without them, the queued failures would look consecutive.
+                let mut requests = self.requests(now);
+                requests.extend(self.withdraw_in_flight());
                 self.leave_page();
-                if !withdrawals.is_empty() {
-                    return withdrawals;
-                }
+                return requests;
             }
             Some((before, _)) if before == beat => {}
             _ => self.beat = Some((beat, now)),

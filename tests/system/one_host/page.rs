@@ -5,6 +5,7 @@ use std::time::Duration;
 use breaker_client::wire::{Evidence, Outcome, State};
 use breaker_client::{Client, Connector, Options, Standing};
 use breaker_tests::harness::{Agent, LONG_WINDOW, PATIENCE, eventually, flush, policy, wait_for};
+use rustix::process::Signal;
 use tokio::runtime::Builder;
 
 use crate::scenarios::agent_loss::{self, by_page};
@@ -310,6 +311,26 @@ async fn failures_between_successes_are_no_row_of_failures() {
     let calls = first + 20_000;
     eventually("all outcomes", || async { (agent.service("payments").window.total == calls).then_some(()) }).await;
     assert_eq!((agent.service("payments").state, agent.service("payments").window.failed), (State::Closed, 4_000));
+}
+
+#[tokio::test]
+async fn failures_during_a_pause_of_the_agent_keep_their_successes() {
+    let agent = Agent::alone(&policy(LONG_WINDOW));
+    let client = client(&agent);
+    let service = client.service("payments");
+    by_page(&client, &service).await;
+    agent.signal(Signal::STOP);
+    // The first round's report stays unanswered, so the second one's waits.
+    for pause in [Duration::from_millis(150), Duration::from_secs(2)] {
+        for call in 0..200 {
+            let permit = service.acquire().await.expect("the breaker is closed");
+            if call % 10 == 5 { permit.failure("http_503") } else { permit.success() }
+        }
+        tokio::time::sleep(pause).await;
+    }
+    agent.signal(Signal::CONT);
+    flush(&client).await;
+    assert_eq!(agent.service("payments").state, State::Closed);
 }
 
 /// The runtime that watched the page ends, and the client lives on.
