@@ -85,6 +85,9 @@ async def redirects(trial: Trial) -> None:
 async def uploads(trial: Trial, **options: Any) -> None:
     await trial.serial(2)
     await trial.serial(2, **options)
+    if trial.service.layout.is_http2:
+        # httpcore can deadlock if one upload waits for flow control while another call reads, also without the adapter.
+        options["upload"] = min(options["upload"], 5000)
     await trial.together(3, **options)
 
 

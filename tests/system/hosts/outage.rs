@@ -17,13 +17,14 @@ fn recover(hosts: &Hosts, web: &Web) {
 }
 
 fn host_without_calls_recovers_with_its_peers(ground: Ground) {
-    let hosts = Hosts::start(ground, &config("1s"));
+    let hosts = Hosts::start(ground, &config("10s"));
     hosts.suffer(Impairment { delay_ms: 2, loss_percent: 5 });
     let mut web = hosts.web();
     callers_trip(&hosts, &mut web);
     wait_for("the third host to join the trip", || {
-        // A trip ends unless calls keep failing.
+        // A trip ends unless calls keep failing, and a host tracks only the services that it is asked about.
         (0..2).for_each(|host| drop(hosts.call(host, "shop", &web)));
+        hosts.agents[2].ctl(&["check", "shop"]);
         (hosts.agents[2].service("shop").state != State::Closed).then_some(())
     });
     web.start_again();

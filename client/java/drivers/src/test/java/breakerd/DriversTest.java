@@ -43,7 +43,7 @@ class DriversTest {
   private final FakeBreakerClient fake = new FakeBreakerClient();
 
   private static int port(String variable) {
-    return Integer.parseInt(Objects.requireNonNull(System.getenv(variable), "run this test through tests/scripts/with-databases"));
+    return Integer.parseInt(Objects.requireNonNull(System.getenv(variable), "run this through tests/scripts/with-databases"));
   }
 
   private static String url(int port, String options) {
