@@ -235,6 +235,18 @@ mod tests {
     }
 
     #[test]
+    fn a_throttled_call_counts_only_as_a_probe() {
+        let (settings, start, mut local) = (LocalBreaker::new(1, WAIT), Instant::now(), LocalState::default());
+        let throttled = CallReport::of(Outcome::Throttled);
+        let call = local.acquire(start, settings).unwrap();
+        assert!(!local.report(start, settings, call, &throttled));
+        assert!(local.report(start, settings, call, &CallReport::failure("connect")));
+        let probe = local.acquire(start + WAIT, settings).unwrap();
+        local.report(start + WAIT, settings, probe, &throttled);
+        assert_eq!(local.state(start + WAIT, settings), State::Open);
+    }
+
+    #[test]
     fn an_abandoned_call_is_compared_with_the_last_answer() {
         let (settings, start, ms) = (LocalBreaker::new(1, WAIT), Instant::now(), Duration::from_millis);
         for (latency, limit) in [(1, 90), (200, 400), (3_000, 1_000)] {
