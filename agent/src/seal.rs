@@ -248,6 +248,7 @@ impl Seal {
             self.refuse(from, key.map_or(Refusal::Unheard, Refusal::OtherChoice), now);
             return if unread.begins() { self.hello(from, header, now, rng) } else { Opened::Nothing };
         }
+        self.refusals.heard_by(from);
         self.contacts.receive(from, header, now);
         self.take(from, header, &unread, now, rng)
     }

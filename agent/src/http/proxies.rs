@@ -63,6 +63,10 @@ pub(super) async fn health(
     headers: HeaderMap,
 ) -> Result<&'static str, Problem> {
     let proxy = envoy_of(asker)?;
+    // It could not probe an instance either.
+    if context.is_envoy_log_unreadable.load(Ordering::Relaxed) {
+        return Ok(HEALTHY);
+    }
     let named = named(&headers);
     let (service, instance) = named.rsplit_once('/').map_or((&*named, None), |(service, last)| (service, Some(last)));
     let Some(service) = ServiceName::fitted(service) else { return Ok(HEALTHY) };

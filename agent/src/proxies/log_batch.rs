@@ -84,7 +84,12 @@ impl ProxyLog {
     pub async fn take(&mut self, uid: Option<u32>, text: &str, entries: Option<Vec<LogEntry>>) {
         if entries.is_none() && !std::mem::replace(&mut self.is_strange, true) {
             let line: String = text.chars().take(SHOWN_MAX).collect();
-            tracing::warn!(proxy = ?self.proxy, ?line, "ignoring proxy log lines that are not in the documented format");
+            tracing::warn!(
+                proxy = ?self.proxy,
+                ?line,
+                "ignoring proxy log lines that are not in the documented format; if the proxy's configuration is from \
+                 0.1.0, its calls are not guarded until you replace it"
+            );
         }
         for entry in entries.into_iter().flatten() {
             match entry {

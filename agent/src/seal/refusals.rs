@@ -61,6 +61,13 @@ impl Refusals {
         }
     }
 
+    /// Records that a sender has received our answers. Otherwise two restarts would look like one lasting loss.
+    pub(super) fn heard_by(&mut self, from: SocketAddr) {
+        if self.by.get(&from).is_some_and(|refused| refused.why == Refusal::Unheard) {
+            self.by.remove(&from);
+        }
+    }
+
     /// Those that have been refused for a while and still are.
     pub(super) fn lasting(&self, now: MonoTime) -> Vec<(SocketAddr, Refusal)> {
         let lasts = |refused: &RefusedSender| refused.is_recent(now) && refused.last.since(refused.first) >= LASTS;
@@ -110,6 +117,18 @@ mod tests {
         assert_eq!(refusals.lasting(at(35)), []);
         refusals.note(address(1), Refusal::UnknownKey(KeyId(1)), at(35));
         assert_eq!(refusals.lasting(at(35)), [], "it begins anew");
+    }
+
+    #[test]
+    fn a_sender_that_hears_us_between_two_restarts_is_not_reported() {
+        let mut refusals = Refusals::default();
+        for second in [0, 10] {
+            for (host, why) in [(1, Refusal::Unheard), (2, Refusal::OtherSecret)] {
+                refusals.heard_by(address(host));
+                refusals.note(address(host), why, at(second));
+            }
+        }
+        assert_eq!(refusals.lasting(at(10)), [(address(2), Refusal::OtherSecret)]);
     }
 
     #[test]

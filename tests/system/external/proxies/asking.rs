@@ -79,8 +79,10 @@ fn a_proxy_whose_log_cannot_be_read_is_unguarded() {
     agent.ctl(&["force-open", "payments"]).well();
     let answers = |status| (ask(&agent, "envoy/acquire", "payments").0 == status).then_some(());
     assert_eq!(answers(429), Some(()));
+    assert_eq!(ask(&agent, "envoy/health", "payments").0, 503);
     let _old = log(&agent, "payments|-|10.0.0.5:80|200|-|-|3|3");
     wait_for("its calls to be allowed", || answers(200));
+    assert_eq!(ask(&agent, "envoy/health", "payments").0, 200);
     let _current = log(&agent, &"UpstreamEnd payments - 10.0.0.5:80 200 - - - 3 3 - -*/*".replace(' ', "\n"));
     wait_for("its calls to be rejected again", || answers(429));
     // An nginx that asks with `auth_request` forwards the call on this status.
