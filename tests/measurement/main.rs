@@ -9,5 +9,6 @@ mod demo;
 mod eventful;
 mod hosts;
 mod one_host;
+mod passing_names;
 mod proxies;
 mod simulator;

@@ -32,6 +32,7 @@ mod old_peers;
 mod operators;
 mod overload;
 mod overrides;
+mod passing_names;
 mod pauses;
 mod proxies;
 mod rate_limit_views;
@@ -166,7 +167,12 @@ impl Fixture {
     /// Everything that a complete save has, as the next run loads it.
     fn saved(&mut self) -> Loaded {
         let mut saved = self.driver.saved(self.now, &SavePart::Agent).saved;
-        saved.services = self.driver.saved(self.now, &SavePart::Services { after: None }).saved.services;
+        let mut next = Some(None);
+        while let Some(after) = next {
+            let page = self.driver.saved(self.now, &SavePart::Services { after });
+            saved.services.extend(page.saved.services);
+            next = page.next.map(Some);
+        }
         Loaded { saved: Some(saved), set_aside: None }
     }
 

@@ -35,7 +35,6 @@ mod nginx_guard;
 mod outcomes;
 mod overrides;
 mod page;
-mod passing_names;
 mod permits;
 mod readme;
 mod released_files;

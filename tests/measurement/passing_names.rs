@@ -1,4 +1,4 @@
-//! Names that are called once and never again fill the table of services, and push out no history.
+//! A stop saves a full table of services within its time limit.
 
 use breaker_client::wire::CallReport;
 use breaker_tests::harness::{Agent, policy, wait_for};
