@@ -1,7 +1,7 @@
 //! Raises a notice for peers that are too old, because they can miss overrides.
 //!
 //! Their gossip looks like that of 0.2.5, but their report has the version. So each peer that does not announce a later
-//! release is asked for it, once for each of its runs. Only one question is sent a second.
+//! release is asked for it, once for each of its runs. Each publication of the state asks at most one peer.
 
 use std::collections::BTreeMap;
 

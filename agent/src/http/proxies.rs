@@ -63,7 +63,7 @@ pub(super) async fn health(
     headers: HeaderMap,
 ) -> Result<&'static str, Problem> {
     let proxy = envoy_of(asker)?;
-    // It could not probe an instance either.
+    // Without its log, an ejected instance would never be seen to recover.
     if context.is_envoy_log_unreadable.load(Ordering::Relaxed) {
         return Ok(HEALTHY);
     }
