@@ -14,6 +14,7 @@ connections, and retries only as it does by default.
 | `serial=1` | no two calls will overlap |
 | `pool` | the most connections to a host; further requests queue |
 | `queue_timeout=1` | a call's timeout must end its wait in that queue |
+| `uploads=concurrent` | several large bodies are sent at once |
 | `workers` | that option of the breakerd client |
 | `silence` | a read timeout, for a client that has this setting beside a `timeout` for the whole call |
 | `retries` | the client's own retries must cover a `status` of 503, or a lost `connection` |

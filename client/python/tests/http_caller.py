@@ -68,6 +68,7 @@ class Caller:
 
     def __init__(self, mode, http2, serial=None, pool=None, retries=None, named=None, hook=None, guard=None, **others):
         refuse_if(hook or (http2 == "1" and not (self.is_async or serial)))
+        refuse_if(http2 == "1" and others.get("uploads") == "concurrent")
         refuse_if("queue_timeout" in others and not self.is_async)
         self.client = None if mode == "plain" else breakerd.Client(workers=int(others.get("workers", 0)) or None)
         self.silence = int(others.get("silence", 0)) / 1000 or None

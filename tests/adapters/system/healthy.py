@@ -82,12 +82,13 @@ async def redirects(trial: Trial) -> None:
     await trial.together(8, redirect=302)
 
 
-async def uploads(trial: Trial, **options: Any) -> None:
+async def serial_uploads(trial: Trial, **options: Any) -> None:
     await trial.serial(2)
     await trial.serial(2, **options)
-    if trial.service.layout.is_http2:
-        # httpcore can deadlock if one upload waits for flow control while another call reads, also without the adapter.
-        options["upload"] = min(options["upload"], 5000)
+
+
+async def uploads(trial: Trial, **options: Any) -> None:
+    await serial_uploads(trial, **options)
     await trial.together(3, **options)
 
 
@@ -168,8 +169,10 @@ def cases() -> Iterator[Case]:
     yield from over_both(case("addresses/rotating", rotating_addresses, layout=Layout(requests_per_connection=3)), extra="h2")
     yield from over_both(extra("aged-connections", aged_connections, mostly_waits=True))
     yield from over_both(case("redirects", redirects), extra="h2")
-    yield from over_both(extra("upload/large", partial(uploads, upload=4 * MEGABYTE)))
-    yield from over_both(case("upload/one-shot", partial(uploads, upload=MEGABYTE // 4, source="once")))
+    large: dict[str, Any] = {"upload": MEGABYTE // 4, "source": "once"}
+    yield from over_both(extra("upload/large", partial(uploads, upload=4 * MEGABYTE), client={"uploads": "concurrent"}))
+    yield from over_both(case("upload/one-shot", partial(uploads, **large), client={"uploads": "concurrent"}))
+    yield case("upload/serial/h2", partial(serial_uploads, **large), layout=Layout(is_http2=True))
     yield from over_both(case("unread-bodies", unread_bodies, has_twin=False), extra="h2")
     yield from over_both(Case("cancellations", cancellations, counts_no_early_cancellation), extra="h1")
     yield from over_both(Case("errors-among-calls", errors_among_calls, does_no_harm))
