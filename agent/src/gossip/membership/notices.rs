@@ -2,7 +2,8 @@
 //!
 //! Two agents that cannot communicate cannot compare notes, so each reports what it sees: seeds that never answered,
 //! and unusable datagrams. Anyone can send those, so they are reported only if they come from a seed or no peer is
-//! live. Strangers therefore cause no notices in a working cluster.
+//! live. Strangers therefore cause no notices in a working cluster. An agent that is too old is always reported: it has
+//! our key, and it can look live because other peers relay its state.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -50,7 +51,7 @@ pub(crate) struct Connectivity<'a> {
 impl Connectivity<'_> {
     /// Returns the notices, the most certain cause first.
     pub(crate) fn notices(&self) -> Vec<Reason> {
-        let refused = self.refused.iter().filter(|(from, _)| self.matters(*from));
+        let refused = self.refused.iter().filter(|(from, why)| *why == Refusal::TooOld || self.matters(*from));
         let mut notices: Vec<Reason> = Vec::new();
         for notice in refused.map(|(from, why)| self.refusal(*from, why)) {
             // One address of each kind is enough to begin with.

@@ -58,6 +58,12 @@ fn strangers_cannot_make_a_cluster_that_works_look_broken() {
 }
 
 #[test]
+fn an_agent_that_is_too_old_is_reported_although_it_is_no_seed_and_looks_live() {
+    let refused = vec![(address(2), Refusal::TooOld)];
+    assert_eq!(codes(&Connectivity { live: vec![address(2), address(3)], refused, ..alone() }), ["versions_differ"]);
+}
+
+#[test]
 fn a_seed_that_cannot_be_understood_is_told_with_the_reason_first() {
     for (why, code, words) in [
         (Refusal::UnknownKey(KeyId(7)), "keys_differ", "key 00000007, which is not in this agent's keyring"),
