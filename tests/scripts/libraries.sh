@@ -5,12 +5,12 @@
 built=$target/libraries
 
 check_python() {
-  local workers=$((2 * $(nproc)))
-  ! has_kind measurement || workers=0
+  local workers=$((2 * $(nproc))) servers=()
+  ! has_kind measurement || workers=0 servers=(tests/scripts/with-databases)
   install_packages openssl:openssl unshare:util-linux
   use_python_environment
   build_programs
-  step env -C client/python BREAKERD="$target/debug/breakerd" \
+  step "${servers[@]}" env -C client/python BREAKERD="$target/debug/breakerd" \
     python3 -m pytest --numprocesses "$workers" "${kinds[@]/#/tests/}" "${arguments[@]}"
 }
 

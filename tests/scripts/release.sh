@@ -43,7 +43,7 @@ test_drivers() {
   local databases=tests/scripts/with-databases
   use_python_environment
   step "$databases" env -C client/python BREAKERD="$target/debug/breakerd" \
-    python3 -m unittest tests.drivers tests.postgres_restart tests.flask_postgres
+    python3 -m unittest tests.drivers tests.flask_postgres
   step "$databases" mvn --batch-mode --quiet --file client/java -Pstrict,drivers --projects drivers test
   use_node_library
   step env -C client/node/test/drivers npm ci --ignore-scripts

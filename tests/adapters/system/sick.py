@@ -89,6 +89,11 @@ async def resets(trial: Trial, source: str | None) -> None:
     await trial.until("resets of busy connections", lambda: len(busy_resets(trial)) >= RESETS, step)
     count = len(busy_resets(trial))
     await trial.until_status(f"{count} counted failures", lambda status: counted_failures(status).total() >= count)
+    await trial.until("a verdict other than healthy", partial(reads_sick, trial), step)
+
+
+async def reads_sick(trial: Trial) -> bool:
+    return bool((await trial.read_status())["health"]["verdict"] != "healthy")
 
 
 def busy_resets(trial: Trial) -> list[Call]:

@@ -31,6 +31,7 @@ async def slow_first_data(trial: Trial) -> None:
     await asyncio.sleep(QUIET)
     streams += [await trial.hold(1, "data", at="hold_data", **STREAM) for _ in range(WORKERS // 2)]
     await trial.until_status("no stream in flight", lambda status: status["in_flight"] == 0)
+    await trial.until_status("the verdict healthy", lambda status: status["health"]["verdict"] == "healthy")
     await trial.release("data", *streams)
 
 

@@ -3,7 +3,7 @@
 use std::fs;
 use std::time::Duration;
 
-use breaker_client::wire::State;
+use breaker_client::wire::{CallReport, State};
 use breaker_tests::harness::{Agent, Plan, counting_policy, policy, wait_for};
 use rustix::process::Signal;
 
@@ -65,9 +65,7 @@ fn a_restart_forgets_nothing() {
 fn override_and_open_time_expire_while_the_agent_is_stopped() {
     let mut agent =
         Agent::alone(&policy("failure_threshold: 2, recovery_timeout: 300ms, success_threshold: 1, ramp: off"));
-    for _ in 0..2 {
-        assert_eq!(agent.ctl(&["run", "dead", "--", "false"]).code, 1);
-    }
+    agent.report(&["dead"], &CallReport::failure("connect"), 2);
     agent.ctl(&["force-open", "held", "--for", "3s"]).well();
     agent.signal(Signal::TERM);
     agent.wait_end();

@@ -3,6 +3,7 @@
 use std::fs::File;
 use std::process::{Child, Stdio};
 
+use breaker_client::wire::CallReport;
 use breaker_tests::harness::{Agent, policy, wait_for};
 use serde_json::Value;
 
@@ -54,14 +55,12 @@ impl Drop for Watcher<'_> {
 fn a_watcher_is_told_every_change_in_order() {
     let agent = Agent::alone(&policy("failure_threshold: 2, recovery_timeout: 300ms, success_threshold: 1, ramp: off"));
     let watcher = Watcher::begin(&agent);
-    for _ in 0..2 {
-        assert_eq!(agent.ctl(&["run", "demo", "--", "false"]).code, 1);
-    }
+    // One report, because a run of failures expires after a gap of `recovery_timeout`.
+    let fail_twice = || agent.report(&["demo"], &CallReport::failure("connect"), 2);
+    fail_twice();
     wait_for("a probe", || (agent.ctl(&["run", "demo", "--", "true"]).code == 0).then_some(()));
     agent.ctl(&["metrics-only", "demo"]).well();
-    for _ in 0..2 {
-        assert_eq!(agent.ctl(&["run", "demo", "--", "false"]).code, 1);
-    }
+    fail_twice();
     agent.ctl(&["force-close", "demo"]).well();
     let expected = ["closed>open", "open>half_open", "half_open>closed", "closed>metrics_only", "metrics_only>closed"];
     wait_for("all changes to be told", || (watcher.changes("demo").len() >= expected.len()).then_some(()));

@@ -1,7 +1,4 @@
-"""A restart of PostgreSQL under a connection pool. It needs the dependency group `drivers`. In the root of a clone:
-
-BREAKERD=$PWD/target/debug/breakerd tests/scripts/with-databases env -C client/python python3 -m unittest tests.postgres_restart
-"""
+"""A restart of PostgreSQL under a connection pool. It needs the servers of `tests/scripts/with-databases`."""
 
 import logging
 import os
@@ -16,7 +13,7 @@ from psycopg_pool import ConnectionPool
 
 import breakerd
 
-from .stage import PATIENCE, Agent, Stage
+from ..stage import PATIENCE, Agent, Measurement
 
 RATE = 20  # Calls a second.
 CONNECTIONS = 20
@@ -51,7 +48,7 @@ def outcome(query: Callable[[], None]) -> str:
     return "served"
 
 
-class PostgresRestart(Stage):
+class PostgresRestart(Measurement):
     def pooled_query(self) -> Callable[[], None]:
         """Returns a query with its own pool. The pool checks nothing, so each connection fails once after a restart."""
         pool = ConnectionPool(min_size=CONNECTIONS, timeout=2, reconnect_timeout=2, open=True)
