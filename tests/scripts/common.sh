@@ -13,6 +13,7 @@ last_release=ee348bd3
 export PROPTEST_RNG_SEED=${PROPTEST_RNG_SEED:-1}
 # Nothing is left among the sources, and each of the many Python processes still finds its modules compiled.
 export PYTHONPYCACHEPREFIX=$target/pycache
+unset PYTHONDONTWRITEBYTECODE
 
 # Prints a command as a heading, runs it, and prints how long it took.
 step() {

@@ -17,7 +17,7 @@ fn restart(agent: &mut Agent) {
 fn baseline_latency_is_explained_and_survives_a_restart() {
     let mut agent = Agent::alone(&policy("failure_threshold: 5"));
     for (ms, calls) in [(300, 30), (2, 170)] {
-        agent.report(&["cached"], &breaker_client::CallReport::success().took(Duration::from_millis(ms)), calls);
+        agent.report(&["cached"], &CallReport::success().took(Duration::from_millis(ms)), calls);
     }
     let shown =
         |agent: &Agent| agent.http_socket().get("/v1/services/cached").send().json()["latency_baseline"].clone();
