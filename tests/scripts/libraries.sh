@@ -21,16 +21,18 @@ use_node_library() {
 
 # Compiling the sources also checks their types.
 build_node_library() {
-  step env -C client/node npm ci --ignore-scripts
+  [ client/node/node_modules/.package-lock.json -nt client/node/package-lock.json ] ||
+    step env -C client/node npm ci --ignore-scripts
   step env -C client/node npm run --silent build
 }
 
 check_node() {
-  local kind
+  local kind options=("${arguments[@]}")
+  ! has_kind measurement || options+=(--test-concurrency 1)
   use_node_library
   install_packages openssl:openssl
   for kind in "${kinds[@]}"; do
-    step env -C client/node npm run --silent test:files -- "${arguments[@]}" "test/$kind/*.test.mjs"
+    step env -C client/node npm run --silent test:files -- "${options[@]}" "test/$kind/**/*.test.*js"
   done
 }
 

@@ -77,6 +77,7 @@ lint_go() {
   local linter module
   use_go
   [ -z "$(gofmt -l client/go)" ] || fail "gofmt would change: $(gofmt -l client/go)"
+  step diff <(git ls-files 'client/go/*_system_test.go') <(git grep --files-with-matches '^//go:build system' client/go)
   # A packaged build would refuse modules for a newer Go than it was built with.
   linter=$cache/tools/bin/golangci-lint
   [[ $("$linter" version --short 2>/dev/null) == 2.16.0 ]] ||

@@ -2,9 +2,6 @@
 # Runs the stages of tests/run and .ci/run. A failed stage does not stop the others. The outermost script ends with the
 # times of all, and fails if any has failed.
 
-# The process groups of the running jobs.
-job_ids=()
-
 # Creates the directory that the stages of a run share, unless an outer script has.
 begin_run() {
   [ -z "${BREAKERD_RUN:-}" ] || return 0
@@ -12,11 +9,23 @@ begin_run() {
   export BREAKERD_RUN
   touch "$BREAKERD_RUN/results"
   trap end_run EXIT
+  # Some runners answer Ctrl-C with an ordinary failure, after which the next stage would begin.
+  trap 'exit 130' INT
+}
+
+# Prints the descendants of the process $1.
+descendants() {
+  local child
+  for child in $(pgrep --parent "$1"); do
+    echo "$child"
+    descendants "$child"
+  done
 }
 
 end_run() {
-  local status=$?
-  ((${#job_ids[@]} == 0)) || kill -- "${job_ids[@]/#/-}" 2>/dev/null || true
+  local status=$? running
+  mapfile -t running < <(descendants $$)
+  kill "${running[@]}" 2>/dev/null || true
   awk -F '\t' -v total="$SECONDS" '
     BEGIN { printf "\n%8s %8s  %s\n", "wall (s)", "CPU (s)", "stage" }
     { printf "%8d %8d  %s%s\n", $2, $3, $4, $1 ? ": FAILED" : ""; cpu += $3; failures += $1 }
@@ -52,6 +61,7 @@ job() {
   # The job holds this lock until it ends.
   exec 8>"$BREAKERD_RUN/job-$name"
   flock 8
+  # Without job control, the job and its tests would ignore SIGINT.
   set -m
   (
     id=$BASHPID
@@ -65,7 +75,6 @@ job() {
     "${@:3}" >>"$log" 2>&1 8>&-
     touch "$BREAKERD_RUN/ended-$name"
   ) </dev/null &
-  job_ids+=("$!")
   set +m
   exec 8>&-
 }
@@ -74,7 +83,6 @@ job() {
 finish_jobs() {
   local name log status=0
   wait
-  job_ids=()
   for name in "$BREAKERD_RUN"/job-*; do
     name=${name##*/job-} log=$target/logs/$name.log
     [ ! -e "$BREAKERD_RUN/ended-$name" ] || grep --quiet --text '^==== .*: FAILED' "$log" || continue
