@@ -120,9 +120,12 @@ async def cancellations(trial: Trial) -> None:
 
 
 def counts_no_early_cancellation(guarded: Trial, twin: Trial) -> Iterator[str]:
-    """A caller that is delayed beyond the usual latency may count as having given up."""
+    """A caller that is delayed beyond the usual latency may count as having given up.
+
+    httpcore can also break a shared connection when a write is cancelled, so that other calls fail before their cancellation.
+    """
     yield from serves_alike(guarded, twin)
-    late = sum(call.is_spared and call.seconds >= USUAL_LATENCY for call in guarded.calls)
+    late = sum(call.is_spared and (call.seconds >= USUAL_LATENCY or "WriteError" in call.answer) for call in guarded.calls)
     if (failures := counted_failures(guarded.status)).total() > late:
         yield f"the agent counted {failures}, although only {late} cancellations were late"
 

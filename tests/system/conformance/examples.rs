@@ -10,6 +10,7 @@ use breaker_tests::harness::{Agent, Cluster, Web, WebHealth, example, library_pr
 use super::application::{java, node};
 use super::calls::create_demand;
 use super::example_programs::{Shop, assert_rust_examples};
+use super::service::DEADLINE;
 
 impl Shop {
     fn falls_back(&self) -> bool {
@@ -36,8 +37,9 @@ fn three_applications_fall_back_together_and_return_along_the_ramp() {
     assert!(!shops.iter().any(Shop::falls_back) && all_are(State::Closed));
 
     payments.be(WebHealth::Failing);
-    wait_for("all hosts to reject calls", || {
-        assert!(shops.iter().all(Shop::falls_back));
+    wait_until("all hosts to reject calls", DEADLINE, || {
+        // A look starts processes. On a busy machine, a single call between two looks would always be a probe.
+        assert!(shops.iter().all(|shop| (0..10).all(|_| shop.falls_back())));
         cluster.agents.iter().all(|agent| agent.service("payments").rejected >= 20).then_some(())
     });
 
@@ -48,7 +50,7 @@ fn three_applications_fall_back_together_and_return_along_the_ramp() {
     payments.be(WebHealth::Well);
     let watch_ramp = |shop: &Shop, agent: &Agent| {
         let (mut allowed, mut rejected) = (false, false);
-        wait_until("the recovery", Duration::from_secs(120), || {
+        wait_until("the recovery", DEADLINE, || {
             let state = agent.service("payments").state;
             let fallbacks = (0..10).filter(|_| shop.falls_back()).count();
             allowed |= state == State::Ramping && fallbacks < 10;

@@ -55,11 +55,11 @@ pub(crate) fn only_healthy_services_recover(language: Language, agents: &[Agent]
     // A first call loads code, which would use up the time of an impatient one.
     assert!(Service::start().call(&mut hosts, "fan-out URL/ok guarded", "200"));
     let stall = |hosts: &mut [Application]| (0..12).for_each(|_| _ = stalled.call(hosts, hanging[1].1, "ok"));
+    waiting.iter().for_each(|(service, ..)| service.fail_until_tripped(&mut hosts, agents));
+    // These come last, because a library remembers a stalled body for only 25 s.
     stall(&mut hosts);
     let mut stalled_at = Instant::now();
-    for service in waiting.iter().map(|(service, ..)| service).chain([&silent]) {
-        service.fail_until_tripped(&mut hosts, agents);
-    }
+    silent.fail_until_tripped(&mut hosts, agents);
     wait_until("stalled bodies to trip", DEADLINE, || {
         let is_protected = stalled.is_protected(agents);
         // A busy process can give a request up before its body stalls.
