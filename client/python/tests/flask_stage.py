@@ -50,6 +50,8 @@ class StandIn(NamedTuple):
     @contextmanager
     def hanging(self) -> Iterator[None]:
         self.process.send_signal(signal.SIGSTOP)
+        # Its other threads answer until one has taken the signal.
+        os.waitpid(self.process.pid, os.WUNTRACED)
         try:
             yield
         finally:

@@ -15,7 +15,7 @@ use breaker_client::views::{ServiceView, ServicesView};
 use breaker_client::wire::{
     BatchEntry, CallReport, Member, Reason, Request, Response, ServiceStatus, State, StatusPage,
 };
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::Signal;
 
 use super::binaries;
 use super::ctl::{Ended, program};
@@ -339,8 +339,7 @@ impl Agent {
     /// # Panics
     /// If it is gone.
     pub fn signal(&self, signal: Signal) {
-        let pid = i32::try_from(self.pid()).ok().and_then(Pid::from_raw).expect("a process has a number");
-        kill_process(pid, signal).expect("the agent runs");
+        super::signals::send_signal(&self.child, signal);
     }
 
     /// Waits for its end.

@@ -48,7 +48,7 @@ use std::time::Duration;
 use breaker_client::wire::{ServiceStatus, State};
 use breaker_tests::harness::{Agent, Folder, binaries, library_program, policy, wait_for};
 use breaker_tests::tidy::root;
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::Signal;
 
 /// The keys of a policy under which failures trip nothing.
 pub(crate) const NO_TRIPS: &str = "failure_threshold: off, failure_criteria: {error_rate: off}";
@@ -265,7 +265,7 @@ impl Application {
     }
 
     pub(crate) fn signal(&self, signal: Signal) {
-        kill_process(Pid::from_child(&self.child), signal).unwrap();
+        breaker_tests::harness::send_signal(&self.child, signal);
     }
 
     /// Ends the input, and waits until the application has exited by itself.

@@ -2,6 +2,7 @@ package breakerd.bridge;
 
 import static breakerd.testing.Conditions.DEADLINE;
 import static org.assertj.core.api.Assertions.assertThat;
+import static org.awaitility.Awaitility.await;
 
 import java.io.IOException;
 import java.nio.charset.StandardCharsets;
@@ -44,6 +45,13 @@ final class AgentProcess {
 
   void signal(String name) throws Exception {
     run("sh", "-c", "kill -" + name + " " + process.pid());
+  }
+
+  /** Returns once the agent has stopped, because its other threads answer until one has taken the signal. */
+  void freeze() throws Exception {
+    signal("STOP");
+    Path status = Path.of("/proc/" + process.pid() + "/status");
+    await().atMost(DEADLINE).until(() -> Files.readString(status).contains("(stopped)"));
   }
 
   void kill() throws InterruptedException {

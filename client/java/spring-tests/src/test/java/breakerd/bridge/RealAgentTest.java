@@ -230,7 +230,7 @@ class RealAgentTest {
   @Test
   void frozenAgentBlocksNoEventLoop() throws Exception {
     Service control = client.service("limited/control");
-    agent.signal("STOP");
+    agent.freeze();
     try {
       Flux<String> calls = Flux.just(Style.values()).skipUntil(Style.FUTURE::equals)
           .flatMap(style -> style.guard(shop, "frozen-" + style, OK));
