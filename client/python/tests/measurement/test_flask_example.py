@@ -23,8 +23,8 @@ class WithStandIns(FlaskStage):
             def visit_others() -> bool:
                 time.sleep(1 / RATE)
                 visits.extend((other, self.get(other)) for other in others)
-                # These would have taken all workers three times over.
-                return len(rejections()) >= 3 * WORKERS and len(visits) >= 20
+                # These would have taken all workers six times over.
+                return len(rejections()) >= 6 * WORKERS and len(visits) >= 20
 
             visits: list[tuple[str, Answer]] = []
             with hang():
@@ -32,7 +32,9 @@ class WithStandIns(FlaskStage):
             self.assertEqual({(other, answer.body) for other, answer in visits}, {(other, BODIES[other]) for other in others})
             self.assertLess(max(answer.seconds for _, answer in visits), 2 * STALL)
             self.assertLess(statistics.median(answer.seconds for _, answer in visits), FAST)
-            self.assertLess(statistics.median(answer.seconds for answer in rejections()), FAST)
+            # About half of the first 48 rejections wait out the stall with which the hang begins.
+            self.assertLess(max(answer.seconds for answer in rejections()), 2 * STALL)
+            self.assertLess(statistics.median(answer.seconds for answer in rejections()[3 * WORKERS :]), FAST)
             for answer in rejections():
                 self.assertRegex(answer.retry_after or "", r"^[1-9]\d*$")
             self.check_recovery(answers)
