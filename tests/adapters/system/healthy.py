@@ -17,7 +17,9 @@ METHODS: dict[str, dict[str, Any]] = {"get": {}, "post": ONE_SHOT}
 BURST = 12  # More failures than trip a breaker.
 # In seconds. The libraries take a connection for idle after one, and `balance` retires it after 50 to 70.
 IDLE, AGE_MIN, AGE_MAX = 2, 50, 70
-USUAL_LATENCY = 1.5  # Seconds, of the service whose callers leave.
+USUAL_LATENCY = 8  # Seconds, of the service whose callers leave.
+# Milliseconds. The call must have reached the server: in httpcore and hyper, an earlier cancellation fails other calls.
+CANCEL_AFTER = 3000
 
 
 async def serial_calls(trial: Trial) -> None:
@@ -113,19 +115,16 @@ async def cancellations(trial: Trial) -> None:
     """Callers leave before the usual latency, and while a download flows. Their connection may carry other calls."""
     await trial.burst(12, delay=USUAL_LATENCY)
     others = await trial.hold(6, "others", upload=10)
-    await trial.burst(6, hold="never", cancel=200, is_spared=True)
-    await trial.burst(6, flow=0.1, flow_until="never", cancel=400, is_spared=True)
+    await trial.burst(6, hold="never", cancel=CANCEL_AFTER, is_spared=True)
+    await trial.burst(6, flow=0.1, flow_until="never", cancel=CANCEL_AFTER, is_spared=True)
     await trial.release("others", others)
     await trial.serial(5)
 
 
 def counts_no_early_cancellation(guarded: Trial, twin: Trial) -> Iterator[str]:
-    """A caller that is delayed beyond the usual latency may count as having given up.
-
-    httpcore can also break a shared connection when a write is cancelled, so that other calls fail before their cancellation.
-    """
+    """A caller that is delayed beyond the usual latency may count as having given up."""
     yield from serves_alike(guarded, twin)
-    late = sum(call.is_spared and (call.seconds >= USUAL_LATENCY or "WriteError" in call.answer) for call in guarded.calls)
+    late = sum(call.is_spared and call.seconds >= USUAL_LATENCY for call in guarded.calls)
     if (failures := counted_failures(guarded.status)).total() > late:
         yield f"the agent counted {failures}, although only {late} cancellations were late"
 

@@ -13,7 +13,7 @@ use std::sync::Arc;
 
 use breaker_client::views::{ServiceView, ServicesView};
 use breaker_client::wire::{
-    BatchEntry, CallReport, Member, Reason, Request, Response, ServiceStatus, State, StatusPage,
+    BatchEntry, CallReport, Member, Reason, Request, Response, ServiceStatus, State, StatusPage, WithPeers,
 };
 use rustix::process::Signal;
 
@@ -274,7 +274,9 @@ impl Agent {
     /// # Panics
     /// If the agent does not answer.
     pub fn service(&self, name: &str) -> ServiceStatus {
-        let page = page(&self.ctl(&["--format", "json", "status", name, "--peers"]));
+        // Tests poll this, and `breakerctl` would cost a process and ten queries each time.
+        let request = Request::Status { service: Some(name.to_owned()), after: None, limit: 1, peers: WithPeers::Yes };
+        let Response::Status(page) = self.connect().ask(request) else { panic!("no status of {name}") };
         page.services.into_iter().next().expect("a status of a service has that service")
     }
 
