@@ -62,17 +62,6 @@ fn every_host_shows_the_same_start_and_cause_in_every_form() {
 }
 
 #[test]
-fn thousands_of_services_of_a_peer_arrive_in_pages() {
-    let cluster = Cluster::start(2, &policy("recovery_timeout: 10m"));
-    let [busy, idle] = &cluster.agents[..] else { panic!("there are two") };
-    let names: Vec<String> = (0..2_000).map(|number| format!("service-{number:04}")).collect();
-    busy.report(&names[..1_400], &CallReport::success(), 1);
-    busy.report(&names[1_400..], &CallReport::failure("connect"), 10);
-    let view = wait_for("the whole report", || Some(idle.cluster_view()).filter(|view| view.matching == 2_000));
-    assert_eq!((view.counts.down, view.counts.healthy, view.coverage.truncated), (600, 1_400, 0));
-}
-
-#[test]
 fn shadow_mode_counts_what_enforcing_would_have_changed_across_a_restart() {
     let mut agent = Agent::alone(&policy("enforce: 0%, recovery_timeout: 10m"));
     let took = Duration::from_millis(1);

@@ -104,6 +104,16 @@ async fn a_full_list_of_incidents_has_every_hosts_part() {
             fixture.pass(Duration::from_millis(1));
         }
     }
+    let (_mailbox, views) = views_of(fixtures);
+    let polled = views.history(None, 0, true).await.unwrap();
+    for view in [polled, views.full_history(&HistoryQuery::new(None, true)).await.unwrap()] {
+        let hosts: Vec<u64> = view.incidents.iter().map(|summary| summary.report.incident.hosts).collect();
+        assert_eq!(hosts, [2; INCIDENTS_LISTED]);
+    }
+}
+
+/// Returns the views of the first host, whose peer is the second. They work while the mailbox is kept.
+pub(super) fn views_of(mut fixtures: [Fixture; 2]) -> (mpsc::Sender<Mail>, Views) {
     let (mailbox, mut mails) = mpsc::channel(1);
     tokio::spawn(async move {
         while let Some(Mail::View(mail)) = mails.recv().await {
@@ -113,16 +123,13 @@ async fn a_full_list_of_incidents_has_every_hosts_part() {
                     let fixture = &mut fixtures[usize::from(peer.is_some())];
                     answer.send(fixture.report_page(question.scope, question.cursor)).unwrap();
                 }
-                _ => panic!("a history needs only the roster and pages"),
+                ViewMail::Digests { answer, .. } => drop(answer.send(Vec::new())),
+                _ => panic!("a view sends no other mail"),
             }
         }
     });
     let views = Views::new(&mailbox, Runner::Inline);
-    let polled = views.history(None, 0, true).await.unwrap();
-    for view in [polled, views.full_history(&HistoryQuery::new(None, true)).await.unwrap()] {
-        let hosts: Vec<u64> = view.incidents.iter().map(|summary| summary.report.incident.hosts).collect();
-        assert_eq!(hosts, [2; INCIDENTS_LISTED]);
-    }
+    (mailbox, views)
 }
 
 fn roster_of_two() -> Roster {

@@ -193,3 +193,17 @@ fn shadow_mode_counts_the_calls_beyond_max_concurrent() {
     let status = fixture.service(&mut client, S);
     assert_eq!((status.granted, status.would_refuse), (5, 3));
 }
+
+#[tokio::test(start_paused = true)]
+async fn thousands_of_services_of_a_peer_arrive_in_pages() {
+    let mut busy = Fixture::new();
+    let mut client = busy.connect(Some(USER));
+    for number in 0..2_000 {
+        let (call, calls) =
+            if number < 1_400 { (CallReport::success(), 1) } else { (CallReport::failure("connect"), 10) };
+        busy.calls(&mut client, &format!("service-{number:04}"), call, calls);
+    }
+    let (_mailbox, views) = incidents::views_of([Fixture::new(), busy]);
+    let view = views.services(String::new(), 100).await.unwrap();
+    assert_eq!((view.matching, view.counts.down, view.counts.healthy, view.coverage.truncated), (2_000, 600, 1_400, 0));
+}
