@@ -120,9 +120,9 @@ class Trial:
         end = time.monotonic() + deadline
         while not (met if isinstance(met := is_met(), bool) else await met):
             if time.monotonic() >= end:
-                raise UnmetError(
-                    f"expected {what}; the last calls ended with {[call.answer[:100] for call in self.calls[-3:]]}"
-                )
+                answers = [call.answer[:100] for call in self.calls[-3:]]
+                status = await self._agent.status(self.name) if self._agent else None
+                raise UnmetError(f"expected {what}; the last calls ended with {answers}; the agent shows {status}")
             await step()
 
     async def until_status(self, what: str, is_met: Callable[[Status], bool]) -> None:

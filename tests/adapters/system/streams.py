@@ -14,6 +14,8 @@ WORKERS = 8
 STREAM: dict[str, Any] = {"type": "text/event-stream", "flow": 0.1, "read": "events"}
 QUIET = 2  # Seconds, or more. Calls that hold the workers for so long get further ones rejected.
 PROBES = 3
+# After a stream has waited so many seconds for its first data, a library needs so many quicker ones in a row.
+PROMPT, PROMPT_STREAMS = 5, 20
 # One success ends an outage, so a probe that is reported too early shows at once.
 TRIPPING = {
     "failure_threshold": 3,
@@ -45,13 +47,17 @@ async def sick_streams(trial: Trial, fault: FlowFault) -> None:
         """The first of these streams may have tripped the breaker."""
         return len(states) > PROBES and "closed" not in states[-PROBES - 1 :]
 
+    def are_prompt() -> bool:
+        latest = trial.calls[-PROMPT_STREAMS:]
+        return len(latest) == PROMPT_STREAMS and all(call.seconds < PROMPT for call in latest)
+
     async def is_closed() -> bool:
         return bool((await trial.read_status())["state"] == "closed")
 
     states = list[str]()  # After each stream that has reached the sick service.
     stream: dict[str, Any] = STREAM | ({"around": trial.name} if fault is FlowFault.ERROR_EVENT else {})
     # The library learns that the service's streams are prompt, and end by themselves.
-    await trial.serial(10, pause=0, **stream)
+    await trial.until("prompt streams", are_prompt, partial(trial.serial, 1, pause=0, **stream))
     trial.phase = "sick"
     trial.service.flows.set_fault(fault)
     # A stall after data is a silence of four times the longest that the library has seen.

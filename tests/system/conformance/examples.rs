@@ -43,15 +43,18 @@ fn three_applications_fall_back_together_and_return_along_the_ramp() {
         cluster.agents.iter().all(|agent| agent.service("payments").rejected >= 20).then_some(())
     });
 
-    // Without demand there would be no ramp, and a busy machine makes few calls.
+    // Without recent demand there would be no ramp, and a busy machine makes few calls.
     for agent in &cluster.agents {
         create_demand(agent, "payments");
     }
     payments.be(WebHealth::Well);
     let watch_ramp = |shop: &Shop, agent: &Agent| {
         let (mut allowed, mut rejected) = (false, false);
-        wait_until("the recovery", DEADLINE, || {
+        wait_until("the recovery", 2 * DEADLINE, || {
             let state = agent.service("payments").state;
+            if matches!(state, State::Open | State::HalfOpen) {
+                create_demand(agent, "payments");
+            }
             let fallbacks = (0..10).filter(|_| shop.falls_back()).count();
             allowed |= state == State::Ramping && fallbacks < 10;
             rejected |= state == State::Ramping && fallbacks > 0;
