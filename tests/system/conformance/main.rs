@@ -86,7 +86,7 @@ macro_rules! suite {
                 reconnection::a_client_with_waiting_calls_shortens_its_pauses_between_connections,
                 reconnection::waiting_calls_stop_leaving_when_the_agent_returns,
                 recovery::only_healthy_services_recover_on_one_agent,
-                recovery::only_healthy_services_recover_on_three_agents,
+                recovery::healthy_services_recover_on_three_agents,
                 rate_limits::calls_beyond_the_rate_limit_are_rejected_with_a_hint,
                 rate_limits::parallel_first_calls_keep_to_the_rate_limit,
                 rate_limits::waiting_calls_keep_to_the_rate_limit,
