@@ -5,6 +5,7 @@ mod abuse;
 mod cluster;
 mod cold_start;
 mod conformance;
+mod dashboard;
 mod demo;
 mod eventful;
 mod hosts;

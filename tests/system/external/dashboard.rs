@@ -3,31 +3,15 @@
 use std::process::{Child, Command, Stdio};
 
 use breaker_client::wire::{CallReport, State};
-use breaker_tests::harness::{Agent, Browser, Folder, Plan, free_address, member, policy, wait_for};
+use breaker_tests::harness::{Agent, Browser, Folder, free_address, member, policy, wait_for};
 use serde_json::json;
 
-/// Waits until the visible text of the first match of a selector contains all `parts`.
-fn shows(browser: &Browser, selector: &str, parts: &[&str]) {
-    let script = format!(
-        "const found = document.querySelector({selector:?}); return found?.checkVisibility() && found.innerText"
-    );
-    wait_for(&format!("{selector} to show {parts:?}"), || {
-        browser.run(&script).as_str().filter(|text| parts.iter().all(|part| text.contains(part))).map(drop)
-    });
-}
+use self::page::{has, shows, with_page};
+
+mod page;
 
 fn click(browser: &Browser, selector: &str) {
     browser.run(&format!("document.querySelector({selector:?}).click()"));
-}
-
-/// Waits until a selector has so many matches.
-fn has(browser: &Browser, selector: &str, count: u64) {
-    let script = format!("return document.querySelectorAll({selector:?}).length");
-    wait_for(&format!("{count} of {selector}"), || (browser.run(&script) == count).then_some(()));
-}
-
-fn with_page(node: &str, config: &str) -> Plan {
-    member(node, None, &[], config).flags(&["--http-listen", "127.0.0.1:0"])
 }
 
 /// An agent with a dashboard that calls nothing, and a peer.
@@ -120,20 +104,8 @@ fn a_rate_limit_is_shown_with_its_use_and_the_hosts_that_differ() {
 }
 
 #[test]
-fn ten_thousand_services_show_the_most_urgent_and_can_be_searched() {
-    let browser = Browser::take_turn();
-    let agent = with_page("a", &policy("recovery_timeout: 1h")).start();
-    let names: Vec<String> = (0..10_000).map(|number| format!("service-{number:04}")).collect();
-    agent.report(&names, &CallReport::success(), 1);
-    agent.report(&names[9_999..], &CallReport::failure("connect"), 10);
-    browser.go(&agent.http());
-    shows(&browser, "#services tbody tr", &["service-9999", "connection errors"]);
-    shows(&browser, "#counts", &["9,999 healthy"]);
-    has(&browser, "#services tbody tr", 100);
-    browser.run(
-        "const box = document.querySelector('#filter'); box.value = 'E-777'; box.dispatchEvent(new Event('input'))",
-    );
-    has(&browser, "#services tbody tr", 10);
+fn many_services_show_the_most_urgent_and_can_be_searched() {
+    page::show_and_search(1_100, "1,099 healthy");
 }
 
 /// Stops nginx on drop.
