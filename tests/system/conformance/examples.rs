@@ -39,7 +39,7 @@ fn three_applications_fall_back_and_return_along_the_ramp() {
 
     payments.be(WebHealth::Failing);
     wait_until("all hosts to reject calls", DEADLINE, || {
-        // A look starts processes. On a busy machine, a single call between two looks would always be a probe.
+        // On a busy machine, a single call between two looks would always be a probe.
         assert!(shops.iter().all(|shop| (0..10).all(|_| shop.falls_back())));
         agents.iter().all(|agent| agent.service("payments").rejected >= 20).then_some(())
     });
