@@ -15,6 +15,7 @@ use breaker_client::wire::workers::{Learned, PoolKind, PoolReport, SizeSource, W
 
 use self::memory::Memory;
 use self::pool::Shape;
+pub(crate) use self::pool::Waiting;
 pub(crate) use self::queues::RefusedBy;
 use self::queues::WaitQueues;
 pub(crate) use self::shared::{Fate, Group, Member, SharedPools};
@@ -203,7 +204,9 @@ impl WorkerPools {
 
 pub(crate) fn member_of(connection: ConnectionId, uid: Option<u32>, report: &PoolReport) -> Option<Member> {
     let (workers, kind) = (report.workers.min(WORKERS_MAX), report.details.unwrap_or_default().kind);
-    let (group, shape) = (Group { uid, number: report.group }, Shape { workers, threads: report.threads.max(1), kind });
+    let is_detected = report.source == SizeSource::Server || kind != PoolKind::Unknown;
+    let shape = Shape { workers, threads: report.threads.max(1), kind, is_detected };
+    let group = Group { uid, number: report.group };
     (report.group != 0).then_some(Member { group, connection, shape })
 }
 

@@ -162,23 +162,23 @@ func (u *poolUse) admit(request *scope.Call, queued int64) poolrules.Admission {
 	}
 	others := u.usage(request, queued)
 	others.Total += u.pool.permitWaiters.Load()
-	return u.applyRule(others, false)
+	return u.applyRule(others, false, false)
 }
 
 // admitAttempt decides a call with a wait. queued is 1 if it is in its queue. The other waiters do not count as calls in
 // flight, because they would block each other.
-func (u *poolUse) admitAttempt(request *scope.Call, queued int64) bool {
+func (u *poolUse) admitAttempt(request *scope.Call, queued int64, isJob bool) poolrules.Admission {
 	if u.isAmple(u.pool.total.Load()) {
-		return true
+		return poolrules.AllowCall
 	}
 	others := u.usage(request, 0)
 	others.Waiting += u.pool.permitWaiters.Load() - queued
 	others.OwnWaiting += u.service.permitWaiters - queued
-	return u.applyRule(others, queued > 0) == poolrules.AllowCall
+	return u.applyRule(others, queued > 0, isJob)
 }
 
 // applyRule follows the name's mode.
-func (u *poolUse) applyRule(others poolrules.Usage, isRepeated bool) poolrules.Admission {
+func (u *poolUse) applyRule(others poolrules.Usage, isRepeated, isJob bool) poolrules.Admission {
 	r, at := &u.service.reserve, now()
 	if r.AwaitsAgent(at, others) {
 		return poolrules.Admission(r.AgentDue)
@@ -192,7 +192,11 @@ func (u *poolUse) applyRule(others poolrules.Usage, isRepeated bool) poolrules.A
 	}
 	verdict := u.service.connections.Admit(&u.pooled, at, poolrules.HeldConnections{Own: u.service.held(), Endpoint: u.held.Load()}, others, r)
 	if verdict == poolrules.AllowCall {
-		verdict = r.Admit(&u.endpoint, at, others)
+		role := poolrules.UnknownRole
+		if isJob || !u.pool.isStated() {
+			role = poolrules.JobRole
+		}
+		verdict = r.Admit(&u.endpoint, at, others, role)
 	}
 	u.publish()
 	if mode == "enforce" {

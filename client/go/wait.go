@@ -4,6 +4,8 @@ import (
 	"container/list"
 	"context"
 	"time"
+
+	poolrules "example.com/breakerd/internal/pool"
 )
 
 const waitMax = 365 * 24 * time.Hour
@@ -70,6 +72,12 @@ func (c *waitingCall) await(refused *refusal) error {
 	if err := ctx.Err(); err != nil {
 		return err
 	}
+	if c.givesUp(refused) {
+		return c.queue.reject(refused)
+	}
+	if refused.isPause() {
+		expiry = max(expiry, c.arrived+poolrules.PatienceMin)
+	}
 	leaveAt := expiry
 	if deadline, hasDeadline := ctx.Deadline(); hasDeadline {
 		end := now() + min(max(time.Until(deadline), 0), 2*waitMax)
@@ -87,6 +95,8 @@ func (c *waitingCall) await(refused *refusal) error {
 	isAllowed := c.poll(waiting, leaveAt)
 	if refused = c.queue.leave(c, isAllowed); isAllowed {
 		return nil
+	} else if c.givesUp(refused) && ctx.Err() == nil {
+		return c.queue.reject(refused)
 	}
 	if sleep(waiting, expiry-now()); ctx.Err() != nil {
 		return ctx.Err()
@@ -94,6 +104,10 @@ func (c *waitingCall) await(refused *refusal) error {
 		return context.DeadlineExceeded
 	}
 	return c.queue.reject(refused)
+}
+
+func (c *waitingCall) givesUp(refused *refusal) bool {
+	return refused.isHang() && !isJob(c.wait)
 }
 
 // beginWait returns a context that also ends when the client closes. Closing waits for the returned function.
@@ -126,6 +140,10 @@ func (c *waitingCall) poll(ctx context.Context, until time.Duration) bool {
 		refused, err := c.attempt(ctx)
 		if refused == nil {
 			return err == nil
+		}
+		if c.givesUp(refused) {
+			c.queue.dismiss(c.lane, refused)
+			return false
 		}
 		c.queue.postpone(c.lane, refused)
 	}

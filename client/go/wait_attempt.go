@@ -3,6 +3,8 @@ package breakerd
 import (
 	"context"
 	"time"
+
+	poolrules "example.com/breakerd/internal/pool"
 )
 
 // refusal is the result of an attempt that was not allowed. It is counted only when a call ends with it.
@@ -10,6 +12,17 @@ type refusal struct {
 	rejection *RejectedError
 	at        time.Duration
 	countedIn rejectionCount
+	wouldWait bool // Whether the pool would make an ordinary call wait, instead of rejecting it.
+}
+
+// isHang returns whether a hang has outlasted the patience, so that only jobs wait.
+func (r *refusal) isHang() bool {
+	return !r.wouldWait && (r.countedIn == inPoolLine || r.rejection.Code == "pool_full")
+}
+
+// isPause returns whether even a call without a wait would wait through this.
+func (r *refusal) isPause() bool {
+	return r.wouldWait || r.rejection.Code == "calls_overdue"
 }
 
 // rejectionCount is the line that tells the agent of a rejection.
@@ -42,8 +55,8 @@ func (c *waitingCall) attempt(ctx context.Context) (refused *refusal, err error)
 
 func (c *waitingCall) attemptAt(ctx context.Context, t *tally) (*refusal, error) {
 	into := &c.permit.own
-	if !c.takeWorker(&t.use) {
-		return &refusal{t.poolRejection(), now(), inPoolLine}, nil
+	if admission := c.takeWorker(&t.use); admission != poolrules.AllowCall {
+		return &refusal{t.poolRejection(), now(), inPoolLine, admission != poolrules.RejectCall}, nil
 	}
 	refused, err := c.decide(ctx, t)
 	if refused != nil || err != nil {
@@ -54,7 +67,7 @@ func (c *waitingCall) attemptAt(ctx context.Context, t *tally) (*refusal, error)
 	return refused, err
 }
 
-func (c *waitingCall) takeWorker(u *poolUse) (hasRoom bool) {
+func (c *waitingCall) takeWorker(u *poolUse) (admission poolrules.Admission) {
 	w, queued := &c.permit.own.worker, int64(0)
 	if c.place != nil {
 		queued = 1
@@ -62,10 +75,10 @@ func (c *waitingCall) takeWorker(u *poolUse) (hasRoom bool) {
 	u.pool.change(func() {
 		w.attach(u, c.permit.own.request)
 		w.replaceOuter(1)
-		w.hasEnded, hasRoom = false, u.admitAttempt(w.request, queued)
-		w.endAdmission(hasRoom)
+		w.hasEnded, admission = false, u.admitAttempt(w.request, queued, isJob(c.wait))
+		w.endAdmission(admission == poolrules.AllowCall)
 	})
-	return hasRoom
+	return admission
 }
 
 func (c *waitingCall) decide(ctx context.Context, t *tally) (*refusal, error) {
@@ -89,7 +102,7 @@ func (c *waitingCall) decide(ctx context.Context, t *tally) (*refusal, error) {
 	case answer.text(0) == "rejected":
 		return refusalIn(answer), nil
 	case answer == nil && wasOpen && !c.mayGoUnguarded(t):
-		return &refusal{t.localRejection("unconfirmed", notGranted), now(), inUsedLine}, nil
+		return &refusal{t.localRejection("unconfirmed", notGranted), now(), inUsedLine, false}, nil
 	}
 	rejection, isRefused := t.link.decideLocally(t, answer, into).(*RejectedError)
 	switch {
@@ -97,9 +110,9 @@ func (c *waitingCall) decide(ctx context.Context, t *tally) (*refusal, error) {
 		c.isUnguarded = true
 		return nil, nil
 	case rejection.Code == "unconfirmed":
-		return &refusal{rejection, now(), inUsedLine}, nil
+		return &refusal{rejection, now(), inUsedLine, false}, nil
 	default:
-		return &refusal{rejection, now(), inNoLine}, nil
+		return &refusal{rejection, now(), inNoLine, false}, nil
 	}
 }
 
@@ -113,7 +126,7 @@ func refusalIn(answer fields) *refusal {
 	rejection := answer.rejection(2)
 	if rejection.Code == "pool_wait" {
 		rejection.Code = "pool_full"
-		return &refusal{&rejection, now(), inPoolLine}
+		return &refusal{&rejection, now(), inPoolLine, true}
 	}
-	return &refusal{&rejection, now(), inWaitingLine}
+	return &refusal{&rejection, now(), inWaitingLine, false}
 }

@@ -115,6 +115,13 @@ func (q *waitQueue) postpone(l *lane, refused *refusal) {
 	q.listIfDue()
 }
 
+// dismiss takes a refusal that has ended a wait. The calls behind that one attempt at once, because they hold workers too.
+func (q *waitQueue) dismiss(l *lane, refused *refusal) {
+	q.pool.mutex.Lock()
+	defer q.pool.mutex.Unlock()
+	l.latest = refused
+}
+
 func (q *waitQueue) nextAttempt(l *lane) time.Duration {
 	q.pool.mutex.Lock()
 	defer q.pool.mutex.Unlock()

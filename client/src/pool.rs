@@ -22,7 +22,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tokio::sync::Notify;
 
 use self::ledger::Ledger;
-pub(crate) use self::ledger::WorkerId;
+pub(crate) use self::ledger::{Attempt, WorkerId};
 pub(crate) use self::reports::{Due, REPORT_INTERVAL};
 pub(crate) use self::size::Size;
 pub(crate) use self::worker::Worker;

@@ -10,14 +10,18 @@
 //! 1. **A service may hold three workers for each spare one.** Alone, its *share* is 2 of 3 workers, 24 of 32, or 150
 //!    of 200. A name that keeps answering in time, or has no call in flight, gets seven for each spare one: 28 of 32.
 //! 2. **Beyond that, a call waits** for another to end.
-//! 3. **If no answer comes in time for 0.75 s**, or four times the usual latency, the waiting calls are rejected with the
-//!    code `pool_full`. So are later calls without room, until one does. Probes pass at doubling intervals.
-//! 4. **More requests than workers are a *crowd*.** It shows that the size is not that of a thread pool, so no worker
+//! 3. **If no answer comes in time within the *patience***, which is 3 s or four times the usual latency, the waiting calls
+//!    are rejected with the code `pool_full`. So are later calls without room, until one does. Probes pass at doubling
+//!    intervals.
+//! 4. **The patience is spent once in a hang**, because waiting calls hold workers too. An answer in time shortens
+//!    the wait only [by its part](Reserve::after_answer). For 10 s after a rejection, calls wait only as long as such an answer
+//!    can take.
+//! 5. **More requests than workers are a *crowd*.** It shows that the size is not that of a thread pool, so no worker
 //!    needs a reserve. A name is then held back only while it does not answer and a sibling does.
-//! 5. **Scopes whose parallel calls outnumber the workers pass** while their name answers slowly, but within two of those
-//!    waits, and has not been rejected. So does a sibling with no call in flight.
+//! 6. **Scopes whose parallel calls outnumber the workers pass** while their name answers slowly, but within 1.5 s or eight
+//!    times the usual latency, and has not been rejected. So does a sibling with no call in flight.
 //!
-//! A single worker has no reserve, and neither has a service that usually fills the pool. [`Reserve::admit`] lists the
+//! A single worker has no reserve, and a batch job may [fill the pool](Reserve::may_fill). [`Reserve::admit`] lists the
 //! steps. A service's own pool comes first (`reserve/service_pool.rs`), and `pool.rs` says when the rules apply.
 
 mod queue;
@@ -50,6 +54,17 @@ pub enum Ending {
     Error,
 }
 
+/// What is known of the program that makes a call.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Role {
+    /// The pool is that of a detected web server.
+    Server,
+    /// The call has the `wait` of a job, or the pool's size is only a default.
+    Job,
+    /// The size is stated. A call in a request scope then counts as a server's.
+    Unknown,
+}
+
 /// What one pool knows about one service, with all names below it.
 #[derive(Clone, Debug, Default)]
 pub struct Reserve {
@@ -63,6 +78,11 @@ pub struct Reserve {
     first_until: Duration,
     /// Until when calls wait for the agent's first reply; zero once it has come.
     agent_due: Option<Duration>,
+    /// When the first call came, and whether the share filled at once, as it does when a batch job starts.
+    first_call_at: Option<Duration>,
+    has_filled_at_once: bool,
+    /// Until when the patience is spent.
+    hang_until: Duration,
     /// Whether the latest call was slow and got no answer.
     has_hung: bool,
     /// Until when a slow fan-out in scopes may exceed the share.
@@ -100,6 +120,8 @@ pub struct Endpoint {
 struct Shortage {
     since: Duration,
     last_sent: Duration,
+    /// Whether a call has lacked room since the latest answer in time. If none has, nobody waits.
+    is_felt: bool,
 }
 
 /// What is known of a crowd.
@@ -151,8 +173,8 @@ impl Endpoint {
 }
 
 impl Shortage {
-    fn probe_due(self, patience: Duration) -> Duration {
-        self.last_sent + self.last_sent.saturating_sub(self.since).max(patience * 2)
+    fn probe_due(self, late: Duration) -> Duration {
+        self.last_sent + self.last_sent.saturating_sub(self.since).max(late * 2)
     }
 }
 
@@ -176,12 +198,14 @@ impl Reserve {
     /// Returns until when a call waits for that reply. This comes before [`Reserve::admit`], in any mode. A new process
     /// would otherwise give all its workers to the requests that have queued up for it.
     pub fn awaits_agent(&mut self, now: Duration, usage: Usage) -> Option<Duration> {
+        self.follow_start(now, usage);
         let is_needed = self.samples == 0 && !usage.has_room() && !usage.has_call;
         is_needed.then(|| *self.agent_due.get_or_insert(now + AGENT_WAIT)).filter(|due| now < *due)
     }
 
-    /// Decides a call. A caller may skip this while the pool, with that call, is at most half full.
-    pub fn admit(&mut self, endpoint: &mut Endpoint, now: Duration, usage: Usage) -> Admission {
+    /// Decides a call. After the first one, a caller may skip this while the pool, with that call, is at most half full.
+    pub fn admit(&mut self, endpoint: &mut Endpoint, now: Duration, usage: Usage, role: Role) -> Admission {
+        self.follow_start(now, usage);
         // Its request holds a worker already.
         if usage.has_call {
             return Admission::Allow;
@@ -189,7 +213,8 @@ impl Reserve {
         let queue = self.follow_queue(endpoint, now, usage);
         let usage = usage.without_background();
         // A reserve would only slow down a batch job or a crowd.
-        if self.passes_in_crowd(endpoint, now, usage, queue) || self.may_fill(endpoint) {
+        let role = if role == Role::Unknown && usage.is_scoped { Role::Server } else { role };
+        if self.passes_in_crowd(endpoint, now, usage, queue) || self.may_fill(endpoint, now, role) {
             return Admission::Allow;
         }
         // Parallel calls that are slow but answered do not hang, so the wait begins again.
@@ -207,19 +232,46 @@ impl Reserve {
         if let Some(until) = (usage.own > requests.own).then(|| endpoint.awaits_answer(now, requests)).flatten() {
             return Admission::WaitUntil(until);
         }
-        // A pause costs no call.
+        // A pause costs no call. If slow answers have ended it, the next calls get their time too.
         let shortages = self.begin_shortage(endpoint, now, usage);
-        let deadline = shortages[0].since.min(shortages[1].since) + self.patience();
+        let since = shortages[0].since.min(shortages[1].since);
+        let wait_ends = since + self.wait(now);
+        let next_answer_due = endpoint.answered_at.min(wait_ends) + self.slow();
+        let deadline = if now < self.hang_until { wait_ends } else { wait_ends.max(next_answer_due) };
         if now < deadline {
             let is_settling = now < queue.settles_at;
             return Admission::WaitUntil(if is_settling { queue.settles_at.min(deadline) } else { deadline });
         }
-        // A probe notices a recovery while the earlier calls are stuck.
-        endpoint.is_extended = false;
-        if strict.has_extended_room() && shortages.iter().all(|of| now >= of.probe_due(self.patience())) {
+        // A probe notices a recovery while the earlier calls are stuck. The calls that have waited must not all become one.
+        let is_due = now >= since + self.patience() + self.late()
+            && shortages.iter().all(|of| now >= of.probe_due(self.late()));
+        endpoint.is_extended &= self.has_just_answered(endpoint, now);
+        if strict.has_extended_room() && is_due {
             return Admission::Allow;
         }
-        (self.next_sample_at, endpoint.is_rejected) = (now + LEARNING_PAUSE, true);
+        (self.next_sample_at, endpoint.is_rejected) = (now + HANG_LINGERS, true);
+        self.reject(now)
+    }
+
+    /// Returns how long calls wait for room.
+    #[must_use]
+    pub fn wait(&self, now: Duration) -> Duration {
+        if now < self.hang_until && !self.is_task_queue { self.slow() } else { self.patience() }
+    }
+
+    /// Returns the new start of a wait after an answer in time, unless that ends the wait. It was one of `held` calls.
+    ///
+    /// If all calls answer, they move the start twice as fast as time passes. If most of them hang, the few that answer cannot
+    /// keep a queue of waiting calls from being rejected.
+    #[must_use]
+    pub fn after_answer(&self, since: Duration, now: Duration, took: Duration, held: u32) -> Option<Duration> {
+        let since = since.max(now.saturating_sub(self.wait(now) * 2)) + took * ANSWER_WEIGHT / held;
+        (since < now && !self.is_task_queue).then_some(since)
+    }
+
+    /// Records that such a wait has ended without room.
+    pub fn reject(&mut self, now: Duration) -> Admission {
+        self.hang_until = now + HANG_LINGERS;
         Admission::Reject
     }
 
@@ -235,7 +287,7 @@ impl Reserve {
         let is_short = self.shortage.is_some() || !self.as_connections(endpoint, now, usage).has_room();
         let is_crowded = endpoint.has_crowd() || self.queue.is_some_and(|queue| queue.peak > 0);
         let fills_pool = !is_crowded && if usage.may_hold_connections() { !usage.has_room() } else { is_short };
-        let is_first = is_answer && self.samples < FIRST_SAMPLES && self.next_sample_at <= now + SAMPLE_EVERY;
+        let is_first = is_answer && (self.samples == 0 || self.samples < FIRST_SAMPLES && !self.has_rejected(now));
         if is_first {
             self.first_until = now;
         }
@@ -245,7 +297,8 @@ impl Reserve {
         let slow = self.slow();
         endpoint.recent = (endpoint.recent * 7 + took.min(slow * 4)) / 8;
         self.has_hung = !is_answer && took > slow;
-        let is_excused = self.is_task_queue && is_answer;
+        // A service that usually fills the pool is in a rush, and may answer more slowly than at its start.
+        let is_excused = is_answer && (self.is_task_queue || self.usual_shortage > USUALLY && took <= self.patience());
         let is_slow = !is_excused && (self.has_hung || endpoint.recent > slow);
         if is_answer && now >= self.next_sample_at && !(is_slow && is_short) {
             self.learn(now, took.min(slow), fills_pool);
@@ -263,35 +316,56 @@ impl Reserve {
         }
         if is_excused || !is_slow && took <= slow {
             endpoint.is_extended = is_needed;
-            (self.shortage, endpoint.shortage, endpoint.is_rejected) = (None, None, false);
+            endpoint.shortage = endpoint.shortage.filter(|of| of.is_felt).and_then(|of| {
+                let since = self.after_answer(of.since, now, took, usage.endpoint + 1)?;
+                Some(Shortage { since, is_felt: false, ..of })
+            });
+            (self.shortage, endpoint.is_rejected) = (None, false);
             (self.prompt_at, endpoint.prompt_at) = ([Some(now), self.sibling_prompt_at(endpoint)], Some(now));
         } else if is_slow && self.prompt_at.contains(&endpoint.prompt_at) {
             self.prompt_at = [self.sibling_prompt_at(endpoint), None];
         }
     }
 
-    /// Whether a name may fill the pool, unless the latest call has failed slowly: its service usually does so or has not
-    /// answered yet, or it works off the backlog of a task queue.
+    /// Whether a name may fill the pool, which it never may in a server or after a call has failed slowly. Otherwise it may
+    /// if its service usually does so, or if it works off the backlog of a task queue.
+    ///
+    /// Before the first answer, a job may too. So may a program that has filled the share at once, until the patience ends.
     #[must_use]
-    pub fn may_fill(&self, endpoint: &Endpoint) -> bool {
+    pub fn may_fill(&self, endpoint: &Endpoint, now: Duration, role: Role) -> bool {
+        let role = if self.is_task_queue { Role::Job } else { role };
+        let is_starting = self.has_filled_at_once && self.first_call_at.is_some_and(|at| now < at + self.patience());
+        let is_new = self.samples == 0 && (role == Role::Job || is_starting);
         let has_backlog = self.is_task_queue && endpoint.is_extended;
-        !self.has_hung && (self.samples == 0 || self.usual_shortage > USUALLY || has_backlog)
+        role != Role::Server && !self.has_hung && (is_new || self.usual_shortage > USUALLY || has_backlog)
     }
 
     /// Whether calls to a name have just been rejected, and it has not answered in time since.
     #[must_use]
     pub fn is_rejecting(&self, endpoint: &Endpoint, now: Duration) -> bool {
-        endpoint.shortage.is_some() && self.next_sample_at > now + SAMPLE_EVERY
+        endpoint.shortage.is_some() && self.has_rejected(now)
     }
 
-    /// How long calls wait for an answer in time.
+    /// The duration beyond which a call is late.
     #[must_use]
-    pub fn patience(&self) -> Duration {
-        (self.usual * PATIENCE_FACTOR).max(if self.is_task_queue { TASK_PATIENCE } else { PATIENCE_MIN })
+    pub fn late(&self) -> Duration {
+        (self.usual * LATE_FACTOR).max(if self.is_task_queue { TASK_PATIENCE } else { LATE_MIN })
     }
 
     pub(crate) fn slow(&self) -> Duration {
         (self.usual * SLOW_FACTOR).max(SLOW_MIN)
+    }
+
+    fn patience(&self) -> Duration {
+        self.late().max(PATIENCE_MIN)
+    }
+
+    fn has_rejected(&self, now: Duration) -> bool {
+        self.next_sample_at > now + SAMPLE_EVERY
+    }
+
+    fn follow_start(&mut self, now: Duration, usage: Usage) {
+        self.has_filled_at_once |= now < *self.first_call_at.get_or_insert(now) + AGENT_WAIT && !usage.has_room();
     }
 
     fn follow_queue(&mut self, endpoint: &mut Endpoint, now: Duration, usage: Usage) -> Queue {
@@ -308,18 +382,18 @@ impl Reserve {
     /// sibling, unless its calls are a fan-out, which ends by itself.
     fn passes_in_crowd(&self, endpoint: &mut Endpoint, now: Duration, usage: Usage, queue: Queue) -> bool {
         let kind = usize::from(usage.is_scoped);
-        // After its wait, only shadow mode lets calls add up.
-        let begins = usage.is_crowded() && endpoint.shortage.is_none_or(|of| now < of.since + self.patience());
+        // Calls add up during any long wait, so a crowd must show early.
+        let begins = usage.is_crowded() && endpoint.shortage.is_none_or(|of| now < of.since + self.late());
         let crowd = endpoint.crowds[kind].or(begins.then(Crowd::default));
         let Some(mut crowd) = crowd.filter(|_| !endpoint.is_rejected) else { return false };
         let since = self.shortage.iter().chain(&endpoint.shortage).map(|of| of.since).min().unwrap_or(now);
         crowd.is_overtaken |= self.sibling_prompt_at(endpoint) > Some(since + self.slow());
-        crowd.is_fan_out |= !usage.is_scoped && queue.has_settled(now, usage, self.patience());
+        crowd.is_fan_out |= !usage.is_scoped && queue.has_settled(now, usage, self.late());
         endpoint.crowds[kind] = Some(crowd);
 
         // The first answers may belong to calls from before a lock, and long ones may be queueing for connections.
         let is_answering = self.keeps_up(endpoint, now) && endpoint.answered_at > queue.since + self.slow();
-        let are_siblings_stuck = now >= since + self.patience() && usage.own > usage.endpoint;
+        let are_siblings_stuck = now >= since + self.late() && usage.own > usage.endpoint;
         let has_healthy_sibling = crowd.is_overtaken || self.has_sibling(endpoint, now) && !are_siblings_stuck;
         is_answering || !self.has_hung && (crowd.is_fan_out || !has_healthy_sibling)
     }
@@ -338,9 +412,9 @@ impl Reserve {
         usage.endpoint == 0 && now < self.fan_out_until
     }
 
-    /// Whether the name's latest answer is fresh, and took at most two waits.
+    /// Whether the name's latest answer is fresh, and took at most twice as long as a late call.
     fn keeps_up(&self, endpoint: &Endpoint, now: Duration) -> bool {
-        now < endpoint.answering_until && endpoint.answering_until <= endpoint.answered_at + self.patience() * 2
+        now < endpoint.answering_until && endpoint.answering_until <= endpoint.answered_at + self.late() * 2
     }
 
     /// Returns the use that counts against a name.
@@ -363,16 +437,21 @@ impl Reserve {
     /// not get the pool's last worker, and a busy one leaves the last of the share to a sibling.
     fn share(&self, endpoint: &Endpoint, now: Duration, usage: Usage) -> (Usage, bool) {
         let is_busy = usage.endpoint > 0 || usage.own > 0 && now < endpoint.suspect_until;
-        let is_prompt = endpoint.is_extended && endpoint.prompt_at.is_some_and(|at| now < at + self.slow());
+        let is_prompt = endpoint.is_extended && self.has_just_answered(endpoint, now);
         let leaves_one = is_busy && !is_prompt && self.has_sibling(endpoint, now);
         (endpoint.as_suspect(now, usage).with_more(leaves_one.into()), endpoint.is_extended || !is_busy)
     }
 
     /// Returns the name's shortage, and that of its service if no sibling has room either.
     fn begin_shortage(&mut self, endpoint: &mut Endpoint, now: Duration, usage: Usage) -> [Shortage; 2] {
-        let new = Shortage { since: now, last_sent: now };
-        let own = *endpoint.shortage.get_or_insert(new);
+        let new = Shortage { since: now, last_sent: now, is_felt: true };
+        let earlier = endpoint.shortage.filter(|of| of.is_felt || self.has_just_answered(endpoint, now));
+        let own = *endpoint.shortage.insert(earlier.map_or(new, |of| Shortage { is_felt: true, ..of }));
         [own, if endpoint.as_suspect(now, usage).has_room() { own } else { *self.shortage.get_or_insert(new) }]
+    }
+
+    fn has_just_answered(&self, endpoint: &Endpoint, now: Duration) -> bool {
+        endpoint.prompt_at.is_some_and(|at| now < at + self.slow())
     }
 
     fn has_sibling(&self, endpoint: &Endpoint, now: Duration) -> bool {
@@ -394,9 +473,14 @@ impl Reserve {
 /// A service usually fills the pool if this share of its answers ends during a shortage.
 const USUALLY: f64 = 1.0 / 3.0;
 
-/// Waiting calls hold workers too, so for a fast service the wait stays below a second.
-const PATIENCE_MIN: Duration = Duration::from_millis(750);
-const PATIENCE_FACTOR: u32 = 4;
+/// A pause of 2.5 s loses no call. Other requests stall for this long when a hang begins.
+pub const PATIENCE_MIN: Duration = Duration::from_secs(3);
+
+/// Calls keep waiting while at least half of the workers that their name holds serve calls that answer in time.
+const ANSWER_WEIGHT: u32 = 2;
+
+const LATE_MIN: Duration = Duration::from_millis(750);
+const LATE_FACTOR: u32 = 4;
 
 /// A rejected task is often lost, and nobody waits for the others.
 const TASK_PATIENCE: Duration = Duration::from_secs(10);
@@ -418,8 +502,8 @@ const SAMPLE_EVERY: Duration = Duration::from_millis(100);
 const SAMPLES_MAX: u32 = 3_000;
 pub const FIRST_SAMPLES: u32 = 20;
 
-/// A slowdown that causes rejections never becomes usual.
-const LEARNING_PAUSE: Duration = Duration::from_secs(10);
+/// For this long after a rejection, calls get no new patience, and their slowness does not become usual.
+const HANG_LINGERS: Duration = Duration::from_secs(10);
 
 const MILLION: f64 = 1e6;
 

@@ -15,6 +15,7 @@ mod outlook;
 pub(crate) mod overdue;
 pub(crate) mod rate;
 mod request;
+pub mod short_wait;
 pub(crate) mod state;
 mod turn;
 

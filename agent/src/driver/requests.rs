@@ -13,6 +13,7 @@ use super::queries::Selection;
 use super::reload::ReplyTo;
 use super::workers::fate;
 use super::{Asker, Driver, Watcher};
+use crate::core::admission::short_wait;
 use crate::core::backlog::CallSource;
 use crate::core::calls::answer_times::BURST;
 use crate::core::outcome::{Call, Outcome};
@@ -144,7 +145,10 @@ impl Driver {
                 ))
             }
             Ok(Answer::Rejected(rejected)) => {
-                let rejection = answers::rejection(now, self.engine.services(), &rejected);
+                let mut rejection = answers::rejection(now, self.engine.services(), &rejected);
+                if short_wait::is_futile(self.engine.services(), now, asker.caller(), ask, &rejected) {
+                    rejection.reason = answers::futile_wait(&rejection.reason);
+                }
                 if rejected.refusal.reason != Reason::PoolWait {
                     self.record_refusal(
                         now,

@@ -12,13 +12,14 @@ use super::{Asker, Driver};
 use crate::core::admission::{concurrency, enforcement};
 use crate::core::backlog::{InFlightChange, PoolUpdate};
 use crate::core::breaker::Refusal;
+use crate::core::calls::wait::WaitClass;
 use crate::core::outcome::Outcome;
 use crate::core::reason::Reason;
 use crate::core::services::{Rejected, SlotId};
 use crate::core::time::MonoTime;
 use crate::encoding::micros;
 use crate::mail::ConnectionId;
-use crate::workers::{Fate, Member, RefusedBy, member_of};
+use crate::workers::{Fate, Member, RefusedBy, Waiting, member_of};
 
 impl Driver {
     /// Records that a process has run late, which also applies to the calls that it has already reported.
@@ -72,13 +73,14 @@ impl Driver {
     ) -> Result<bool, Box<Rejection>> {
         let Some(slot) = self.engine.services().find(service) else { return Ok(false) };
         let queued = if asker.queue().is_some() { 0 } else { self.workers.queues.held(member.group) };
-        let Some(admission) = self.workers.shared.admit(now, member, service, queued) else { return Ok(false) };
+        let waiting = Waiting { queued, is_job: asker.class == WaitClass::Job };
+        let Some(admission) = self.workers.shared.admit(now, member, service, waiting) else { return Ok(false) };
         let (reason, retry_after) = match (admission, self.reserve_mode(slot)) {
             (Admission::WaitUntil(_) | Admission::Reject, ReserveMode::Enforce) if asker.queue().is_some() => {
                 let (usage, name) = (self.workers.usage(member, service), self.engine.services().name_at(slot).clone());
                 let reason = usage.reason();
                 self.record_refusal(now, asker, service, RefusedBy::Rule(name, reason.clone()));
-                (reason, None)
+                (if admission == Admission::Reject { reason } else { Reason::PoolWait }, None)
             }
             (Admission::WaitUntil(_), ReserveMode::Enforce) => (Reason::PoolWait, Some(ASK_AGAIN_AFTER)),
             (Admission::Reject, mode @ (ReserveMode::Enforce | ReserveMode::Shadow)) => {

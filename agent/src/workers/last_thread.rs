@@ -4,11 +4,9 @@
 //! A call does not get the thread while the pool rejects calls to its name. It waits for it, and is then rejected, if:
 //!
 //! - Two calls of the pool have begun since their name last answered, and that concerns this name or several.
-//! - The process has three or more calls to this name, and one is late.
+//! - The process has three or more calls to this name, and one is late. That wait counts from the middle one.
 
 use std::time::Duration;
-
-use breaker_client::reserve::Admission;
 
 use super::requests::HeldCall;
 use crate::core::time::MonoTime;
@@ -21,8 +19,8 @@ pub(super) struct OtherCall<'a> {
     pub(super) is_unanswered: bool,
 }
 
-/// Decides a call that would take that thread. `patience` is the time after which a call is late.
-pub(super) fn admit(now: MonoTime, name: &str, others: &[OtherCall<'_>], patience: Duration) -> Admission {
+/// Returns since when calls wait for that thread, if they do.
+pub(super) fn waits_since(now: MonoTime, name: &str, others: &[OtherCall<'_>], late: Duration) -> Option<MonoTime> {
     let select = |is_wanted: &dyn Fn(&OtherCall<'_>) -> bool| {
         let mut calls: Vec<&HeldCall> = others.iter().filter(|of| is_wanted(of)).map(|of| of.call).collect();
         calls.sort_by_key(|call| call.began);
@@ -31,16 +29,7 @@ pub(super) fn admit(now: MonoTime, name: &str, others: &[OtherCall<'_>], patienc
     let unanswered = select(&|of| of.is_unanswered);
     let is_concerned = unanswered.iter().any(|call| call.name == name || call.name != unanswered[0].name);
     let silent_since = unanswered.get(1).filter(|_| is_concerned).map(|call| call.began);
-    let stuck_since = match select(&|of| of.is_in_process && of.call.name == name)[..] {
-        [oldest, _, .., newest] if now.since(oldest.began) >= patience => Some(newest.began),
-        _ => None,
-    };
-    match silent_since.into_iter().chain(stuck_since).min().map(|since| since + patience.max(LONGEST_WAIT)) {
-        None => Admission::Allow,
-        Some(until) if now < until => Admission::WaitUntil(until.since(MonoTime::START)),
-        Some(_) => Admission::Reject,
-    }
+    let own = select(&|of| of.is_in_process && of.call.name == name);
+    let stuck_since = (own.len() >= 3 && now.since(own[0].began) >= late).then(|| own[own.len() / 2].began);
+    silent_since.into_iter().chain(stuck_since).min()
 }
-
-/// A pause or a slowdown of 2.5 s loses no call while the server has room.
-const LONGEST_WAIT: Duration = Duration::from_millis(2_750);

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use breaker_client::reserve::{Admission, Ending, Endpoint, Reserve, service_of};
-use breaker_client::wire::workers::{Learned, PoolKind};
+use breaker_client::reserve::{Admission, Ending, Endpoint, Reserve, Role, service_of};
+use breaker_client::wire::workers::{Learned, PoolKind, SCOPE_BIT};
 
 use super::last_thread::{self, OtherCall};
 use super::memory::KEPT_FOR;
@@ -28,6 +28,17 @@ pub(super) struct Shape {
     /// The most workers of one process.
     pub(super) threads: u32,
     pub(super) kind: PoolKind,
+    /// Whether the size or the kind comes from the application's server.
+    pub(super) is_detected: bool,
+}
+
+/// What matters of the calls that wait for a permit.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Waiting {
+    /// The workers that they hold.
+    pub(crate) queued: u32,
+    /// Whether the call that asks has the wait of a job.
+    pub(crate) is_job: bool,
 }
 
 #[derive(Debug, Default)]
@@ -58,7 +69,7 @@ impl SharedPool {
         shape: Shape,
         request: RequestId,
         name: &str,
-        queued: u32,
+        Waiting { queued, is_job }: Waiting,
     ) -> Option<Admission> {
         self.expire_waits(now);
         let in_process = self.requests.of_process(request.0).filter(|other| *other != request).count() as u32;
@@ -77,9 +88,14 @@ impl SharedPool {
             usage.own_waiting += u32::from(service_of(name) == service);
         }
         let (reserve, endpoint) = self.rule(name)?;
-        let admission = reserve.admit(endpoint, clock(now), usage);
+        let role = match shape.is_detected || request.1 & SCOPE_BIT != 0 {
+            _ if is_job => Role::Job,
+            true => Role::Server,
+            false => Role::Unknown,
+        };
+        let admission = reserve.admit(endpoint, clock(now), usage, role);
         let is_last_thread = shape.kind == PoolKind::RequestsByProcess && in_process + 1 == shape.threads;
-        if admission == Admission::Allow && is_last_thread && !reserve.may_fill(endpoint) {
+        if admission == Admission::Allow && is_last_thread && !reserve.may_fill(endpoint, clock(now), role) {
             return self.admit_last_thread(now, request, name);
         }
         let may_show_fan_out = shape.kind == PoolKind::Unknown && self.requests.of(request).is_empty();
@@ -89,7 +105,7 @@ impl SharedPool {
         Some(admission)
     }
 
-    fn admit_last_thread(&self, now: MonoTime, request: RequestId, name: &str) -> Option<Admission> {
+    fn admit_last_thread(&mut self, now: MonoTime, request: RequestId, name: &str) -> Option<Admission> {
         let others = self.requests.calls_to(service_of(name)).filter(|(other, _)| *other != request);
         let others: Vec<_> = others
             .map(|(other, call)| OtherCall {
@@ -98,13 +114,18 @@ impl SharedPool {
                 is_unanswered: self.names.get(&call.name).is_some_and(|of| call.began >= of.answered_at),
             })
             .collect();
-        let reserve = self.services.get(service_of(name))?;
-        Some(if !others.iter().any(|of| of.is_in_process) {
-            Admission::Allow
-        } else if reserve.is_rejecting(&self.names.get(name)?.endpoint, clock(now)) {
-            Admission::Reject
-        } else {
-            last_thread::admit(now, name, &others, reserve.patience())
+        let reserve = self.services.get_mut(service_of(name))?;
+        if !others.iter().any(|of| of.is_in_process) {
+            return Some(Admission::Allow);
+        }
+        if reserve.is_rejecting(&self.names.get(name)?.endpoint, clock(now)) {
+            return Some(Admission::Reject);
+        }
+        let since = last_thread::waits_since(now, name, &others, reserve.late()).map(clock);
+        Some(match since.map(|since| since + reserve.wait(clock(now))) {
+            None => Admission::Allow,
+            Some(until) if clock(now) < until => Admission::WaitUntil(until),
+            Some(_) => reserve.reject(clock(now)),
         })
     }
 
@@ -142,7 +163,7 @@ impl SharedPool {
             return;
         };
         reserve.record_end(&mut of.endpoint, clock(now), usage, ending, took);
-        if ending == Ending::Answer || took < reserve.patience() {
+        if ending == Ending::Answer || took < reserve.late() {
             of.answered_at = now;
         }
     }

@@ -7,7 +7,7 @@ use breaker_client::reserve::Admission;
 use breaker_client::wire::workers::{Learned, WorkerNote};
 
 use super::memory::SERVICES_MAX;
-use super::pool::{Shape, SharedPool};
+use super::pool::{Shape, SharedPool, Waiting};
 use super::requests::{HeldCall, RequestId};
 use crate::core::outcome::Outcome;
 use crate::core::time::MonoTime;
@@ -108,10 +108,10 @@ impl SharedPools {
         self.next_call(connection).0.1 == 0
     }
 
-    /// Returns `None` if the call is not counted. Calls that wait for a permit hold `queued` more workers.
-    pub(crate) fn admit(&mut self, now: MonoTime, member: Member, name: &str, queued: u32) -> Option<Admission> {
+    /// Returns `None` if the call is not counted.
+    pub(crate) fn admit(&mut self, now: MonoTime, member: Member, name: &str, waiting: Waiting) -> Option<Admission> {
         let (request, _) = self.next_call(member.connection);
-        self.pools.get_mut(&member.group).filter(|_| request.1 != 0)?.admit(now, member.shape, request, name, queued)
+        self.pools.get_mut(&member.group).filter(|_| request.1 != 0)?.admit(now, member.shape, request, name, waiting)
     }
 
     pub(crate) fn settle(&mut self, now: MonoTime, member: Member, name: &str, fate: Fate) {

@@ -10,12 +10,14 @@ use crate::client::Client;
 use crate::connection::queue::{Priority, QueuedRequest};
 use crate::error::Rejected;
 use crate::fast_path::entry::ServiceEntry;
-use crate::pool::{Size, Worker};
+use crate::fast_path::wait_queue::{Refusal, RefusedBy};
+use crate::pool::{Attempt, Size, Worker};
+use crate::wire::waiting::is_job;
 use crate::wire::{DRILL, Evidence, Reason, Rejection, State};
 
 impl Client {
     /// Sets how many requests the program serves at once, such as its 32 threads, for this client and all its clones. A
-    /// slow service then cannot take the last of these workers: its calls wait briefly, and are rejected with the code
+    /// slow service then cannot take the last of these workers: its calls wait about 3 s, and are then rejected with the code
     /// `pool_full`. Without a size, the agent assumes one during a hang.
     ///
     /// The calls of one [request scope](crate::request) hold one worker. To state the size of a service's connection
@@ -56,9 +58,12 @@ impl Client {
         &self,
         entry: &Arc<ServiceEntry>,
         is_queued: bool,
-    ) -> Result<Option<Worker>, Rejected> {
-        Worker::try_take(self.pool(), entry, nesting::enclosing_worker(entry), is_queued)
-            .map_err(|reason| self.reject_for_limit(entry, attributed(entry, reason)))
+    ) -> Result<Option<Worker>, Refusal> {
+        let attempt = Attempt { is_job: is_job(self.wait()), is_queued };
+        Worker::try_take(self.pool(), entry, nesting::enclosing_worker(entry), attempt).map_err(|no_room| Refusal {
+            rejected: self.reject_for_limit(entry, attributed(entry, no_room.reason)),
+            by: RefusedBy::Reserve { is_hang: no_room.is_hang },
+        })
     }
 
     /// Builds the rejection for a limit that this process enforces.

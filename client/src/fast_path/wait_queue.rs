@@ -40,9 +40,26 @@ pub(crate) struct Refusal {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum RefusedBy {
     Agent,
-    Reserve,
+    /// In a hang, it rejects ordinary calls. Before that, it makes them wait.
+    Reserve { is_hang: bool },
     /// This client, because the agent has not answered.
     Client,
+}
+
+impl Refusal {
+    /// Whether a hang has outlasted the patience, so that only jobs wait.
+    pub(crate) fn is_hang(&self) -> bool {
+        match self.by {
+            RefusedBy::Reserve { is_hang } => is_hang,
+            RefusedBy::Agent => self.rejected.code() == "pool_full",
+            RefusedBy::Client => false,
+        }
+    }
+
+    /// Whether even a call without a wait would wait through this.
+    pub(crate) fn is_pause(&self) -> bool {
+        self.by == RefusedBy::Reserve { is_hang: false } || self.rejected.code() == "calls_overdue"
+    }
 }
 
 impl WaitQueue {
@@ -55,7 +72,7 @@ impl QueueState {
     /// Schedules the next attempt. `random` is uniform over `u32`.
     pub(crate) fn record_refusal(&mut self, now: Instant, refusal: Refusal, random: u32) {
         self.moved_at.take_if(|_| self.calls == 0);
-        self.unguarded.take_if(|_| refusal.by != RefusedBy::Reserve && !refusal.rejected.is_saturated());
+        self.unguarded.take_if(|_| !matches!(refusal.by, RefusedBy::Reserve { .. }) && !refusal.rejected.is_saturated());
         let pause = ((now - *self.moved_at.get_or_insert(now)) / 4).min(PAUSE_MAX);
         let pause = pause.mul_f64(0.75 + 0.25 * f64::from(random) / f64::from(u32::MAX));
         let hint = refusal.rejected.retry_after().filter(|hint| !hint.is_zero());

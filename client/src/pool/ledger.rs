@@ -12,13 +12,14 @@ use foldhash::fast::{FixedState, RandomState};
 use tokio::sync::{Notify, oneshot};
 use tokio::time::Instant;
 
+pub(crate) use self::queued::{Attempt, NoRoom};
 use super::reports::{Due, Reports};
 use super::size::Size;
 use crate::fast_path::entry::ServiceEntry;
 use crate::fast_path::stripes::Sums;
 use crate::request::RequestId;
 use crate::reserve::scopes::{Level, Place, Scopes, State};
-use crate::reserve::{Admission, Connections, Ending, Endpoint, PooledName, Reserve, ServicePool, Usage, service_of};
+use crate::reserve::{Admission, Connections, Ending, Endpoint, PooledName, Reserve, Role, ServicePool, Usage, service_of};
 use crate::wire::Reason;
 use crate::wire::workers::{Limits, PoolDetails, PoolReport, ReserveMode, SizeSource};
 
@@ -234,7 +235,7 @@ impl Ledger {
         request: Option<RequestId>,
     ) -> Option<(WorkerId, Option<oneshot::Receiver<Decision>>)> {
         let (id, service) = self.add_call(now, entry, outer, request)?;
-        if self.admit(now, service, self.usage_beside_queued(service, request, false)) == Admission::Allow {
+        if self.admit(now, service, self.usage_beside_queued(service, request, false), false) == Admission::Allow {
             self.update(id, |call| call.stage = Stage::Admitted);
             if self.waiting > 0 {
                 self.decide_rest_of_request(now, service, id);
@@ -416,7 +417,7 @@ impl Ledger {
     }
 
     /// Applies the rule in the service's mode.
-    fn admit(&mut self, now: Instant, service: usize, usage: Usage) -> Admission {
+    fn admit(&mut self, now: Instant, service: usize, usage: Usage, is_job: bool) -> Admission {
         if self.is_off {
             return Admission::Allow;
         }
@@ -424,6 +425,7 @@ impl Ledger {
             self.size.source == SizeSource::Option || self.has_local_breaker || self.connections(service).is_some();
         let unstated = if is_wanted { ReserveMode::Enforce } else { ReserveMode::Off };
         let mode = self.shares[service].limits.as_ref().map_or(unstated, |limits| limits.mode);
+        let role = if is_job || self.size.source != SizeSource::Option { Role::Job } else { Role::Unknown };
         let now = now - self.origin;
         let held =
             Connections { own: self.roots[self.shares[service].root].held, endpoint: self.shares[service].held() };
@@ -433,7 +435,7 @@ impl Ledger {
             return Admission::WaitUntil(until);
         }
         let mut decide = || match pool.admit(pooled, now, held, usage, reserve) {
-            Admission::Allow => reserve.admit(endpoint, now, usage),
+            Admission::Allow => reserve.admit(endpoint, now, usage, role),
             refusal => refusal,
         };
         match mode {

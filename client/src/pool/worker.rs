@@ -6,7 +6,7 @@ use std::time::Duration;
 use tokio::time::{Instant, timeout_at};
 
 use super::Pool;
-use super::ledger::{Decision, Stage, WorkerId};
+use super::ledger::{Attempt, Decision, NoRoom, Stage, WorkerId};
 use crate::deadline;
 use crate::fast_path::entry::ServiceEntry;
 use crate::request::RequestScope;
@@ -55,11 +55,11 @@ impl Worker {
         pool: &Arc<Pool>,
         entry: &Arc<ServiceEntry>,
         outer: Option<WorkerId>,
-        is_queued: bool,
-    ) -> Result<Option<Self>, Reason> {
+        attempt: Attempt,
+    ) -> Result<Option<Self>, NoRoom> {
         let scope = RequestScope::current();
         let request = scope.as_ref().map(RequestScope::id);
-        let id = pool.ledger().try_enter(Instant::now(), entry, outer, request, is_queued)?;
+        let id = pool.ledger().try_enter(Instant::now(), entry, outer, request, attempt)?;
         Ok(id.map(|id| Self::new(pool, id, scope)))
     }
 

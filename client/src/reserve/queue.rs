@@ -36,8 +36,8 @@ impl Queue {
     }
 
     /// A queue also stops growing once its calls are allowed or rejected, so some must still wait.
-    pub(super) fn has_settled(&self, now: Duration, usage: Usage, patience: Duration) -> bool {
-        self.peak > 0 && usage.unscoped_waiting() > 0 && self.settles_at <= now.min(self.since + patience)
+    pub(super) fn has_settled(&self, now: Duration, usage: Usage, within: Duration) -> bool {
+        self.peak > 0 && usage.unscoped_waiting() > 0 && self.settles_at <= now.min(self.since + within)
     }
 }
 

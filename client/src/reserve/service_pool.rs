@@ -5,10 +5,10 @@
 //!
 //! 1. **A name may hold three connections for each spare one**: 7 of 10. It has no limit unless another name has
 //!    answered within a minute.
-//! 2. **Beyond that, a call waits**, and an answer of its name begins that wait again.
-//! 3. **It is rejected while other names answer**, once they have done so for the reserve's wait of 0.75 s. A single
+//! 2. **Beyond that, a call waits**, and an answer of its name shortens that wait as it does the reserve's.
+//! 3. **It is rejected while other names answer**, once they have done so for the reserve's patience. A single
 //!    answer is not enough, because one name is the last before a restart, and one the first after it.
-//! 4. **Waiting calls hold workers.** After 0.75 s, requests beyond the service's share of the workers are rejected.
+//! 4. **Waiting calls hold workers.** After the reserve's wait, requests beyond the service's share of the workers are rejected.
 //! 5. **After 10 s without any answer, all calls are allowed.** They wait in the pool itself, where its timeout and the
 //!    agent's limit on a total hang apply.
 
@@ -54,7 +54,7 @@ impl ServicePool {
         now: Duration,
         held: Connections,
         usage: Usage,
-        reserve: &Reserve,
+        reserve: &mut Reserve,
     ) -> Admission {
         let connections = Usage { workers: self.size, total: held.own, own: held.endpoint, ..Usage::default() };
         // The next waiting call takes a single free connection, so that does not end the wait.
@@ -70,12 +70,12 @@ impl ServicePool {
         let is_stuck = name.overtaken_at.is_some_and(|at| sibling >= at + patience) && now < sibling + patience;
         let has_worker = usage.has_call || usage.with_more(usage.own_waiting).has_room();
         let deadline = since.max(sibling) + SILENCE_MAX;
-        if now < since + patience {
-            Admission::WaitUntil(since + patience)
+        if now < since + reserve.wait(now) {
+            Admission::WaitUntil(since + reserve.wait(now))
         } else if now >= deadline {
             Admission::Allow
         } else if is_stuck || !has_worker {
-            Admission::Reject
+            reserve.reject(now)
         } else {
             Admission::WaitUntil(deadline)
         }
@@ -85,7 +85,8 @@ impl ServicePool {
     pub(crate) fn record_answer(&mut self, name: &mut PooledName, now: Duration, took: Duration, reserve: &Reserve) {
         if took <= reserve.slow() {
             self.answered_at = [Some(now), self.sibling_answered_at(name)];
-            *name = PooledName { answered_at: Some(now), ..PooledName::default() };
+            let waits_since = name.waits_since.and_then(|since| reserve.after_answer(since, now, took, self.size));
+            *name = PooledName { answered_at: Some(now), waits_since, overtaken_at: None };
         }
     }
 

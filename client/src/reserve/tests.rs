@@ -41,8 +41,13 @@ fn run_step(
         has_pool: step["has_pool"] == true,
     };
     let held = Connections { own: own + number("calls"), endpoint: usage.endpoint + number("calls") };
+    let role = match step["role"].as_str() {
+        Some("server") => Role::Server,
+        Some("job") => Role::Job,
+        _ => Role::Unknown,
+    };
     match step["op"].as_str().unwrap() {
-        "admit" => return describe(reserve.admit(endpoint, now, usage)),
+        "admit" => return describe(reserve.admit(endpoint, now, usage, role)),
         "await" => return describe(reserve.awaits_agent(now, usage).map_or(Admission::Allow, Admission::WaitUntil)),
         "pool_admit" => return describe(pool.admit(name, now, held, usage, reserve)),
         "pool_size" => pool.size = number("size"),
@@ -86,7 +91,7 @@ fn a_slowdown_becomes_usual_only_while_the_pool_has_room() {
         let (mut reserve, mut endpoint) = (Reserve::default(), Endpoint::default());
         reserve.adopt(Learned { samples: FIRST_SAMPLES, latency_us: 10_000, shortage_ppm: 0 });
         for now in (0..600_000).step_by(100).map(ms) {
-            reserve.admit(&mut endpoint, now, alone(own));
+            reserve.admit(&mut endpoint, now, alone(own), Role::Unknown);
             reserve.record_end(&mut endpoint, now, alone(own - 1), Ending::Answer, ms(1_500));
         }
         assert_eq!(reserve.slow() >= ms(1_500), becomes_usual);

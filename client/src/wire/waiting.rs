@@ -49,7 +49,7 @@ pub struct WaitReport {
     pub rejected: u32,
 }
 
-/// Whether a call with this wait belongs to a job, and not to a request that waits through a pause.
+/// Whether a call with this wait belongs to a job, and not to a request.
 #[must_use]
 pub fn is_job(wait: Duration) -> bool {
     wait > Duration::from_secs(3)

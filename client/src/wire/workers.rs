@@ -71,6 +71,9 @@ pub enum WorkerNote {
     Ended { request: u64 },
 }
 
+/// This bit is set in the number of a request that is a request scope.
+pub const SCOPE_BIT: u64 = 1 << 62;
+
 /// Where the size of a pool comes from.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[cfg_attr(feature = "_schema", derive(schemars::JsonSchema))]

@@ -102,7 +102,7 @@ impl Backlog {
 }
 
 /// A delay of 2.5 s, and the time for its answers to be reported.
-const HARMLESS: Duration = Duration::from_millis(2_750);
+pub(crate) const HARMLESS: Duration = Duration::from_millis(2_750);
 
 /// The pause between attempts grows with the calls a second, which keeps all attempts near 5,000 a second.
 const PAUSE_PER_CALL: Duration = Duration::from_micros(400);

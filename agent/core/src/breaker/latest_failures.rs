@@ -44,6 +44,10 @@ impl LatestFailures {
         self.known > 0 && self.slow & 1 == 0
     }
 
+    pub(super) fn is_latest_slow(self) -> bool {
+        self.slow & 1 == 1
+    }
+
     /// Whether most failures were calls to the service itself rather than to its children.
     pub(super) fn are_direct(self) -> bool {
         2 * self.direct.count_ones() > self.known

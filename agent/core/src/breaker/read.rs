@@ -5,6 +5,7 @@ use std::time::Duration;
 use super::Breaker;
 use super::conditions::{self, Subset};
 use super::state::{LocalOverride, Pace, State, StateKind};
+use crate::backlog::HARMLESS;
 use crate::calls::contribution::Contribution;
 use crate::calls::counts::{Streak, Tally};
 use crate::policy::Policy;
@@ -39,6 +40,11 @@ impl Breaker {
             State::HalfOpen { pace: Pace::Paused(_), probes, .. } => probes.counts().total == 0,
             state => state.kind() == StateKind::Open,
         }
+    }
+
+    /// Whether its latest failure kept a caller waiting, and the trouble has lasted longer than a harmless pause.
+    pub fn has_hung(&self, now: MonoTime) -> bool {
+        self.failures.is_latest_slow() && now.since(self.tripped_at()) + self.failures.timeout().unwrap_or_default() >= HARMLESS
     }
 
     /// When the state next allows a call, if that is known. The short Open phase of a cluster trip can end before a

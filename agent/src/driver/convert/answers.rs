@@ -72,6 +72,12 @@ pub fn rejection_in(rejected: &Rejected, text: String, cluster_trip: Option<&Clu
     }
 }
 
+/// The code `pool_full` ends a short wait.
+pub fn futile_wait(refusal: &WireReason) -> WireReason {
+    let text = format!("calls hang, so waiting ones would take the workers: {}", refusal.text);
+    WireReason { code: "pool_full".to_owned(), text }
+}
+
 /// Converts a configured fallback to the rule that clients get.
 pub fn fallback(written: Option<&Fallback>) -> FallbackRule {
     let names = |services: &[ServiceName]| services.iter().map(ToString::to_string).collect();

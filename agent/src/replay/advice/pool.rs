@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use breaker_client::reserve::{Admission, Ending, Endpoint, Reserve, Usage};
+use breaker_client::reserve::{Admission, Ending, Endpoint, Reserve, Role, Usage};
 
 use crate::core::backlog::{PoolUpdate, PoolUse};
 use crate::core::outcome::Outcome;
@@ -48,7 +48,7 @@ impl Pool {
         let call = *self.waiting.front()?;
         let now = Duration::from_millis(now_ms);
         let admission =
-            if may_limit { self.reserve.admit(&mut self.endpoint, now, self.usage) } else { Admission::Allow };
+            if may_limit { self.reserve.admit(&mut self.endpoint, now, self.usage, Role::Unknown) } else { Admission::Allow };
         match admission {
             Admission::Allow => {}
             Admission::Reject => (self.rejected, self.full_at) = (self.rejected + 1, Some(self.usage.own)),

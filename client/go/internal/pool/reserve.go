@@ -10,11 +10,13 @@ import (
 
 const (
 	usually                     = 1.0 / 3.0
-	patienceMin, patienceFactor = 750 * time.Millisecond, 4
+	PatienceMin = 3 * time.Second
+	answerWeight = 2
+	lateMin, lateFactor = 750 * time.Millisecond, 4
 	slowMin, slowFactor         = 100 * time.Millisecond, 3
 	sampleEvery                 = 100 * time.Millisecond
 	SamplesMax, firstSamples    = 3_000, 20
-	learningPause               = 10 * time.Second
+	hangLingers               = 10 * time.Second
 	agentWait                   = 250 * time.Millisecond
 	silenceMax                  = 10 * time.Second
 	promptFor                   = time.Minute
@@ -25,6 +27,15 @@ const (
 type Admission time.Duration
 
 const AllowCall, RejectCall Admission = -1, -2
+
+// Role is what is known of the program that makes a call.
+type Role int
+
+const (
+	UnknownRole Role = iota
+	ServerRole
+	JobRole
+)
 
 // Reserve is what one pool knows about one service. Its owner provides the lock and the time, which is never zero.
 type Reserve struct {
@@ -38,6 +49,9 @@ type Reserve struct {
 	usualShortage          float64
 	nextSampleAt, AgentDue time.Duration
 	hasAgentReplied        bool
+	firstCallAt time.Duration
+	hasFilledAtOnce bool
+	hangUntil time.Duration
 	hasHung                bool
 	queue                  queueGrowth
 	promptAt               [2]time.Duration
@@ -88,10 +102,11 @@ func (e *Endpoint) reviewCrowds(u Usage) {
 
 type shortage struct {
 	since, lastSent time.Duration
+	isFelt bool
 }
 
-func (s *shortage) probeDue(patience time.Duration) time.Duration {
-	return s.lastSent + max(s.lastSent-s.since, patience*2)
+func (s *shortage) probeDue(late time.Duration) time.Duration {
+	return s.lastSent + max(s.lastSent-s.since, late*2)
 }
 
 // Learned is what the agent keeps for later processes.
@@ -115,6 +130,7 @@ func (r *Reserve) Adopt(known Learned) {
 
 // AwaitsAgent returns whether a call waits for the agent's first reply, at most until agentDue.
 func (r *Reserve) AwaitsAgent(now time.Duration, u Usage) bool {
+	r.followStart(now, u)
 	if r.hasAgentReplied || r.Samples > 0 || u.hasRoom() || u.HasCall {
 		return false
 	}
@@ -122,7 +138,8 @@ func (r *Reserve) AwaitsAgent(now time.Duration, u Usage) bool {
 	return now < r.AgentDue
 }
 
-func (r *Reserve) Admit(e *Endpoint, now time.Duration, u Usage) Admission {
+func (r *Reserve) Admit(e *Endpoint, now time.Duration, u Usage, role Role) Admission {
+	r.followStart(now, u)
 	// Its request holds a worker already.
 	if u.HasCall {
 		return AllowCall
@@ -130,7 +147,10 @@ func (r *Reserve) Admit(e *Endpoint, now time.Duration, u Usage) Admission {
 	r.followQueue(e, now, u)
 	u = u.withoutBackground()
 	// A reserve would only slow down a batch job or a crowd.
-	if r.passesInCrowd(e, now, u) || r.mayFill() {
+	if role == UnknownRole && u.IsScoped {
+		role = ServerRole
+	}
+	if r.passesInCrowd(e, now, u) || r.mayFill(now, role) {
 		return AllowCall
 	}
 	// Parallel calls that are slow but answered do not hang, so the wait begins again.
@@ -149,20 +169,48 @@ func (r *Reserve) Admit(e *Endpoint, now time.Duration, u Usage) Admission {
 	if u.Own > requests.Own && e.awaitsAnswer(now, requests) {
 		return Admission(e.answerDue)
 	}
-	// A pause costs no call.
+	// A pause costs no call. If slow answers have ended it, the next calls get their time too.
 	own, shared := r.beginShortage(e, now, u)
-	if deadline := min(own.since, shared.since) + r.patience(); now < deadline {
+	since := min(own.since, shared.since)
+	waitEnds := since + r.wait(now)
+	deadline := waitEnds
+	if now >= r.hangUntil {
+		deadline = max(waitEnds, min(e.answeredAt, waitEnds)+r.Slow())
+	}
+	if now < deadline {
 		if now < r.queue.settlesAt {
 			return Admission(min(deadline, r.queue.settlesAt))
 		}
 		return Admission(deadline)
 	}
-	// A probe notices a recovery while the earlier calls are stuck.
-	e.isExtended = false
-	if strict.hasExtendedRoom() && now >= max(own.probeDue(r.patience()), shared.probeDue(r.patience())) {
+	// A probe notices a recovery while the earlier calls are stuck. The calls that have waited must not all become one.
+	e.isExtended = e.isExtended && now < e.promptAt+r.Slow()
+	if strict.hasExtendedRoom() && now >= max(since+r.patience()+r.late(), own.probeDue(r.late()), shared.probeDue(r.late())) {
 		return AllowCall
 	}
-	r.nextSampleAt, e.isRejected = now+learningPause, true
+	r.nextSampleAt, e.isRejected = now+hangLingers, true
+	return r.reject(now)
+}
+
+// wait returns how long calls wait for room. The patience is spent once in a hang.
+func (r *Reserve) wait(now time.Duration) time.Duration {
+	if now < r.hangUntil {
+		return r.Slow()
+	}
+	return r.patience()
+}
+
+// afterAnswer returns the new start of a wait, or 0 if this answer in time ends it. It was one of held calls.
+func (r *Reserve) afterAnswer(since, now, took time.Duration, held int64) time.Duration {
+	if since = max(since, now-r.wait(now)*2) + took*answerWeight/time.Duration(held); since < now {
+		return since
+	}
+	return 0
+}
+
+// reject records that such a wait has ended without room.
+func (r *Reserve) reject(now time.Duration) Admission {
+	r.hangUntil = now + hangLingers
 	return RejectCall
 }
 
@@ -180,7 +228,7 @@ func (r *Reserve) RecordEnd(e *Endpoint, now time.Duration, u Usage, isAnswer bo
 	e.reviewCrowds(u)
 	isShort := r.Shortage != nil || !r.asConnections(e, now, u).hasRoom()
 	fillsPool := !e.hasCrowd() && r.queue.peak == 0 && isShort && (!u.mayHoldConnections() || !u.hasRoom())
-	isFirst := isAnswer && r.Samples < firstSamples && r.nextSampleAt <= now+sampleEvery
+	isFirst := isAnswer && (r.Samples == 0 || r.Samples < firstSamples && !r.hasRejected(now))
 	if isFirst {
 		r.firstUntil = now
 	}
@@ -190,7 +238,9 @@ func (r *Reserve) RecordEnd(e *Endpoint, now time.Duration, u Usage, isAnswer bo
 	slow := r.Slow()
 	e.recent = (e.recent*7 + min(took, slow*4)) / 8
 	r.hasHung = !isAnswer && took > slow
-	isSlow := r.hasHung || e.recent > slow
+	// A service that usually fills the pool is in a rush, and may answer more slowly than at its start.
+	isExcused := isAnswer && r.usualShortage > usually && took <= r.patience()
+	isSlow := !isExcused && (r.hasHung || e.recent > slow)
 	if isAnswer && now >= r.nextSampleAt && (!isSlow || !isShort) {
 		r.learn(now, min(took, slow), fillsPool)
 	}
@@ -208,9 +258,15 @@ func (r *Reserve) RecordEnd(e *Endpoint, now time.Duration, u Usage, isAnswer bo
 	if isAnswer && e.hasCrowd() && !e.isRejected && u.Own+u.OwnWaiting == 0 {
 		r.Shortage, e.Shortage, e.crowd, e.scopedCrowd = nil, nil, crowd{}, crowd{}
 	}
-	if !isSlow && took <= slow {
+	if isExcused || !isSlow && took <= slow {
 		e.isExtended = isNeeded
+		rest := e.Shortage
 		r.Shortage, e.Shortage, e.isRejected = nil, nil, false
+		if rest != nil && rest.isFelt {
+			if since := r.afterAnswer(rest.since, now, took, u.Endpoint+1); since != 0 {
+				e.Shortage = &shortage{since, rest.lastSent, false}
+			}
+		}
 		r.promptAt, e.promptAt = [2]time.Duration{now, r.siblingPromptAt(e)}, now
 	} else if isSlow && (r.promptAt[0] == e.promptAt || r.promptAt[1] == e.promptAt) {
 		r.promptAt = [2]time.Duration{r.siblingPromptAt(e), 0}
@@ -221,13 +277,27 @@ func (r *Reserve) Slow() time.Duration {
 	return max(r.Usual*slowFactor, slowMin)
 }
 
-func (r *Reserve) patience() time.Duration {
-	return max(r.Usual*patienceFactor, patienceMin)
+func (r *Reserve) late() time.Duration {
+	return max(r.Usual*lateFactor, lateMin)
 }
 
-// mayFill returns whether the service usually fills the pool or has not answered yet, unless a call has just failed slowly.
-func (r *Reserve) mayFill() bool {
-	return !r.hasHung && (r.Samples == 0 || r.usualShortage > usually)
+func (r *Reserve) patience() time.Duration {
+	return max(r.late(), PatienceMin)
+}
+
+func (r *Reserve) hasRejected(now time.Duration) bool {
+	return r.nextSampleAt > now+sampleEvery
+}
+
+func (r *Reserve) followStart(now time.Duration, u Usage) {
+	r.firstCallAt = cmp.Or(r.firstCallAt, now)
+	r.hasFilledAtOnce = r.hasFilledAtOnce || now < r.firstCallAt+agentWait && !u.hasRoom()
+}
+
+func (r *Reserve) mayFill(now time.Duration, role Role) bool {
+	isStarting := r.hasFilledAtOnce && now < r.firstCallAt+r.patience()
+	isNew := r.Samples == 0 && (role == JobRole || isStarting)
+	return role != ServerRole && !r.hasHung && (isNew || r.usualShortage > usually)
 }
 
 func (r *Reserve) followQueue(e *Endpoint, now time.Duration, u Usage) {
@@ -245,8 +315,8 @@ func (r *Reserve) passesInCrowd(e *Endpoint, now time.Duration, u Usage) bool {
 	if u.IsScoped {
 		c = &e.scopedCrowd
 	}
-	// After its wait, only shadow mode lets calls add up.
-	begins := u.isCrowded() && (e.Shortage == nil || now < e.Shortage.since+r.patience())
+	// Calls add up during any long wait, so a crowd must show early.
+	begins := u.isCrowded() && (e.Shortage == nil || now < e.Shortage.since+r.late())
 	if e.isRejected || !c.exists && !begins {
 		return false
 	}
@@ -258,11 +328,11 @@ func (r *Reserve) passesInCrowd(e *Endpoint, now time.Duration, u Usage) bool {
 	}
 	c.exists = true
 	c.isOvertaken = c.isOvertaken || r.siblingPromptAt(e) > since+r.Slow()
-	c.isFanOut = c.isFanOut || !u.IsScoped && r.queue.hasSettled(now, u, r.patience())
+	c.isFanOut = c.isFanOut || !u.IsScoped && r.queue.hasSettled(now, u, r.late())
 
 	// The first answers may belong to calls from before a lock, and long ones may be queueing for connections.
 	isAnswering := r.keepsUp(e, now) && e.answeredAt > r.queue.since+r.Slow()
-	areSiblingsStuck := now >= since+r.patience() && u.Own > u.Endpoint
+	areSiblingsStuck := now >= since+r.late() && u.Own > u.Endpoint
 	hasHealthySibling := c.isOvertaken || r.hasSibling(e, now) && !areSiblingsStuck
 	return isAnswering || !r.hasHung && (c.isFanOut || !hasHealthySibling)
 }
@@ -281,9 +351,9 @@ func (r *Reserve) passesAsSlowFanOut(e *Endpoint, now time.Duration, u Usage) bo
 	return u.Endpoint == 0 && now < r.fanOutUntil
 }
 
-// keepsUp returns whether the name's latest answer is fresh, and took at most two waits.
+// keepsUp returns whether the name's latest answer is fresh, and took at most twice as long as a late call.
 func (r *Reserve) keepsUp(e *Endpoint, now time.Duration) bool {
-	return now < e.answeringUntil && e.answeringUntil <= e.answeredAt+r.patience()*2
+	return now < e.answeringUntil && e.answeringUntil <= e.answeredAt+r.late()*2
 }
 
 // count returns the use that counts against a name.
@@ -319,14 +389,15 @@ func (r *Reserve) share(e *Endpoint, now time.Duration, u Usage) (strict Usage, 
 
 // beginShortage returns the name's shortage, and that of its service if no sibling has room either.
 func (r *Reserve) beginShortage(e *Endpoint, now time.Duration, u Usage) (own, shared *shortage) {
-	if e.Shortage == nil {
-		e.Shortage = &shortage{now, now}
+	if e.Shortage == nil || !e.Shortage.isFelt && now >= e.promptAt+r.Slow() {
+		e.Shortage = &shortage{since: now, lastSent: now}
 	}
+	e.Shortage.isFelt = true
 	if e.asSuspect(now, u).hasRoom() {
 		return e.Shortage, e.Shortage
 	}
 	if r.Shortage == nil {
-		r.Shortage = &shortage{now, now}
+		r.Shortage = &shortage{since: now, lastSent: now}
 	}
 	return e.Shortage, r.Shortage
 }

@@ -11,7 +11,7 @@ import (
 
 // reserveStep is a step of tests/data/reserve_vectors.json, which explains the fields.
 type reserveStep struct {
-	Op, Name                                string
+	Op, Name, Role                                string
 	At, Took, Times                         int64
 	Workers, Own, Others, Siblings, Waiting int64
 	Scoped, Parallel, Size, Calls           int64
@@ -44,7 +44,7 @@ func (s reserveStep) run(t *testing.T, service *serviceState, name *nameState) a
 	held := HeldConnections{u.Own + s.Calls, u.Endpoint + s.Calls}
 	switch s.Op {
 	case "admit":
-		return describeAdmission(r.Admit(e, at, u))
+		return describeAdmission(r.Admit(e, at, u, map[string]Role{"server": ServerRole, "job": JobRole}[s.Role]))
 	case "await":
 		if r.AwaitsAgent(at, u) {
 			return describeAdmission(Admission(r.AgentDue))

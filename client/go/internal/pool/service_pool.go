@@ -40,12 +40,12 @@ func (p *ServicePool) Admit(n *PooledName, now time.Duration, held HeldConnectio
 	isStuck := n.overtakenAt != 0 && sibling >= n.overtakenAt+patience && now < sibling+patience
 	hasWorker := u.HasCall || u.withMore(u.OwnWaiting).hasRoom()
 	switch {
-	case now < n.WaitsSince+patience:
-		return Admission(n.WaitsSince + patience)
+	case now < n.WaitsSince+r.wait(now):
+		return Admission(n.WaitsSince + r.wait(now))
 	case now >= deadline:
 		return AllowCall
 	case isStuck || !hasWorker:
-		return RejectCall
+		return r.reject(now)
 	default:
 		return Admission(deadline)
 	}
@@ -54,7 +54,9 @@ func (p *ServicePool) Admit(n *PooledName, now time.Duration, held HeldConnectio
 func (p *ServicePool) RecordAnswer(n *PooledName, now, took time.Duration, r *Reserve) {
 	if took <= r.Slow() {
 		p.answeredAt = [2]time.Duration{now, p.siblingAnsweredAt(n)}
-		*n = PooledName{answeredAt: now}
+		if n.answeredAt, n.overtakenAt = now, 0; n.WaitsSince != 0 {
+			n.WaitsSince = r.afterAnswer(n.WaitsSince, now, took, p.Size)
+		}
 	}
 }
 

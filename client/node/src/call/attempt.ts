@@ -41,7 +41,19 @@ export class Refusal {
     readonly rejection: Rejection,
     /** The line that counts a call which ends with it. */
     readonly countedIn: "used" | "pool" | "waiting" | undefined,
+    /** Whether the pool would make an ordinary call wait, instead of rejecting it. */
+    private readonly wouldWait = false,
   ) {}
+
+  /** Whether a hang has outlasted the patience, so that only jobs wait. */
+  get isHang(): boolean {
+    return !this.wouldWait && (this.countedIn === "pool" || this.rejection.code === "pool_full");
+  }
+
+  /** Whether even a call without a wait would wait through this. */
+  get isPause(): boolean {
+    return this.wouldWait || this.rejection.code === "calls_overdue";
+  }
 }
 
 export type Verdict = Allowed | Refusal;
@@ -63,7 +75,8 @@ function attemptAt(
   queued: 0 | 1,
 ): Verdict | Promise<Verdict> {
   const worker = new Worker(tally.use);
-  if (!worker.tryTake(caller, queued)) return new Refusal(link.poolRejection(tally), "pool");
+  const admission = worker.tryTake(caller, queued);
+  if (admission !== "allow") return new Refusal(link.poolRejection(tally), "pool", admission !== "reject");
   const { decision } = tally;
   if (decision?.allowsAll && !link.needsConfirmation(tally))
     return { grant: worker.send(tally.allow(decision.terms, decision.timesAll || queued > 0)) };
@@ -89,7 +102,7 @@ export function verdictOf(link: Decider, tally: Tally, worker: Worker, answer: F
     return { grant: tally.permit(parseTerms(answer), performance.now()), drillDelayMs: parseMs(answer[1]) };
   if (answer[0] === "rejected") {
     const rejection = parseRejection(answer.slice(2));
-    if (rejection.code === "pool_wait") return new Refusal({ ...rejection, code: "pool_full" }, "pool");
+    if (rejection.code === "pool_wait") return new Refusal({ ...rejection, code: "pool_full" }, "pool", true);
     return new Refusal(rejection, "waiting");
   }
   try {

@@ -210,12 +210,12 @@ export class PoolUse {
   }
 
   /** Decides a call with a wait. The other waiters do not count as calls in flight, or they would block each other. */
-  admitAttempt(request: ScopeCalls | undefined, queued: 0 | 1): boolean {
-    if (this.isAmple) return true;
+  admitAttempt(request: ScopeCalls | undefined, queued: 0 | 1, isJob: boolean): Admission {
+    if (this.isAmple) return "allow";
     const usage = this.usage(request, 0);
     const waiting = usage.waiting + this.pool.permitWaiters - queued;
     const ownWaiting = usage.ownWaiting + this.service.permitWaiters - queued;
-    return this.applyRule({ ...usage, waiting, ownWaiting }, queued > 0) === "allow";
+    return this.applyRule({ ...usage, waiting, ownWaiting }, queued > 0, isJob);
   }
 
   /** Decides a second attempt, which neither passes a waiting call of its service nor waits for a connection. */
@@ -234,7 +234,7 @@ export class PoolUse {
   }
 
   /** Follows the name's mode. */
-  private applyRule(usage: Usage, isRepeated: boolean): Admission {
+  private applyRule(usage: Usage, isRepeated: boolean, isJob = false): Admission {
     const [{ reserve }, now] = [this.service, performance.now()];
     const agentDue = reserve.awaitsAgent(now, usage);
     if (agentDue !== undefined) return agentDue;
@@ -242,7 +242,8 @@ export class PoolUse {
     if (mode !== "enforce" && mode !== "shadow") return "allow";
     const held = { own: this.service.held, endpoint: this.held };
     const pooled = this.service.connections.admit(this.pooled, now, held, usage);
-    const admission = pooled === "allow" ? reserve.admit(this.endpoint, now, usage) : pooled;
+    const role = isJob || this.pool.source === "default" ? "job" : "unknown";
+    const admission = pooled === "allow" ? reserve.admit(this.endpoint, now, usage, role) : pooled;
     if (mode === "enforce") return admission;
     if (admission === "reject" && !isRepeated) this.wouldReject++;
     return "allow";

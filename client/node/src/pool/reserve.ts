@@ -15,14 +15,16 @@ import {
 } from "./reserve-usage";
 
 const USUALLY = 1 / 3;
-const PATIENCE_MIN_MS = 750;
-const PATIENCE_FACTOR = 4;
+export const PATIENCE_MIN_MS = 3000;
+const ANSWER_WEIGHT = 2;
+const LATE_MIN_MS = 750;
+const LATE_FACTOR = 4;
 const SLOW_MIN_MS = 100;
 const SLOW_FACTOR = 3;
 const SAMPLE_EVERY_MS = 100;
 const SAMPLES_MAX = 3000;
 const FIRST_SAMPLES = 20;
-const LEARNING_PAUSE_MS = 10_000;
+const HANG_LINGERS_MS = 10_000;
 const AGENT_WAIT_MS = 250;
 export const PROMPT_FOR_MS = 60_000;
 export const SILENCE_MAX_MS = 10_000;
@@ -31,6 +33,9 @@ export const NEVER = -Infinity;
 
 /** A number is the time until which the call waits. */
 export type Admission = "allow" | "reject" | number;
+
+/** What is known of the program that makes a call. */
+export type Role = "server" | "job" | "unknown";
 
 /** What the agent keeps for later processes. */
 type Learned = readonly [samples: number, latencyMicros: number, shortagePpm: number];
@@ -44,6 +49,7 @@ interface Crowd {
 interface Shortage {
   readonly since: number;
   lastSent: number;
+  isFelt: boolean;
 }
 
 /** What one pool knows about one name. */
@@ -91,6 +97,9 @@ export class Reserve {
   /** When the latest of the first samples ended. Calls that began earlier count too. */
   private firstUntil = 0;
   private agentDue: number | undefined;
+  private firstCallAt: number | undefined;
+  private hasFilledAtOnce = false;
+  private hangUntil = 0;
   private hasHung = false;
   /** Until when a slow fan-out in scopes may exceed the share. */
   private fanOutUntil = 0;
@@ -115,18 +124,21 @@ export class Reserve {
 
   /** Returns until when a call waits for the agent's first reply. */
   awaitsAgent(now: number, usage: Usage): number | undefined {
+    this.followStart(now, usage);
     if (this.samples > 0 || hasRoom(usage) || usage.hasCall) return undefined;
     this.agentDue ??= now + AGENT_WAIT_MS;
     return now < this.agentDue ? this.agentDue : undefined;
   }
 
-  admit(endpoint: Endpoint, now: number, usage: Usage): Admission {
+  admit(endpoint: Endpoint, now: number, usage: Usage, role: Role): Admission {
+    this.followStart(now, usage);
     // Its request holds a worker already.
     if (usage.hasCall) return "allow";
     const queue = this.followQueue(endpoint, now, usage);
     usage = withoutBackground(usage);
     // A reserve would only slow down a batch job or a crowd.
-    if (this.passesInCrowd(endpoint, now, usage, queue) || this.mayFill) return "allow";
+    if (role === "unknown" && usage.isScoped) role = "server";
+    if (this.passesInCrowd(endpoint, now, usage, queue) || this.mayFill(now, role)) return "allow";
     // Parallel calls that are slow but answered do not hang, so the wait begins again.
     if (this.passesAsSlowFanOut(endpoint, now, usage)) {
       this.shortage = endpoint.shortage = undefined;
@@ -140,15 +152,36 @@ export class Reserve {
     // If only parallel calls are in its way, their first answer shows that they are not locked.
     const answerDue = usage.own > requests.own ? endpoint.awaitsAnswer(now, requests) : undefined;
     if (answerDue !== undefined) return answerDue;
-    // A pause costs no call.
+    // A pause costs no call. If slow answers have ended it, the next calls get their time too.
     const shortages = this.beginShortage(endpoint, now, usage);
-    const deadline = Math.min(shortages[0].since, shortages[1].since) + this.patience;
+    const since = Math.min(shortages[0].since, shortages[1].since);
+    const waitEnds = since + this.wait(now);
+    const nextAnswerDue = Math.min(endpoint.answeredAt, waitEnds) + this.slow;
+    const deadline = now < this.hangUntil ? waitEnds : Math.max(waitEnds, nextAnswerDue);
     if (now < deadline) return now < queue.settlesAt ? Math.min(queue.settlesAt, deadline) : deadline;
-    // A probe notices a recovery while the earlier calls are stuck.
-    endpoint.isExtended = false;
-    if (hasExtendedRoom(strict) && shortages.every((each) => now >= probeDue(each, this.patience))) return "allow";
-    this.nextSampleAt = now + LEARNING_PAUSE_MS;
+    // A probe notices a recovery while the earlier calls are stuck. The calls that have waited must not all become one.
+    endpoint.isExtended &&= now < endpoint.promptAt + this.slow;
+    const due = Math.max(since + this.patience + this.late, ...shortages.map((each) => probeDue(each, this.late)));
+    if (hasExtendedRoom(strict) && now >= due) return "allow";
+    this.nextSampleAt = now + HANG_LINGERS_MS;
     endpoint.isRejected = true;
+    return this.reject(now);
+  }
+
+  /** Returns how long calls wait for room. The patience is spent once in a hang. */
+  wait(now: number): number {
+    return now < this.hangUntil ? this.slow : this.patience;
+  }
+
+  /** Returns the new start of a wait, unless this answer in time ends it. It was one of `held` calls. */
+  afterAnswer(since: number, now: number, took: number, held: number): number | undefined {
+    const moved = Math.max(since, now - this.wait(now) * 2) + (took * ANSWER_WEIGHT) / held;
+    return moved < now ? moved : undefined;
+  }
+
+  /** Records that such a wait has ended without room. */
+  reject(now: number): Admission {
+    this.hangUntil = now + HANG_LINGERS_MS;
     return "reject";
   }
 
@@ -163,13 +196,15 @@ export class Reserve {
     const isShort = this.shortage !== undefined || !hasRoom(this.asConnections(endpoint, now, usage));
     const fillsPool =
       !endpoint.hasCrowd && !this.queue?.peak && (mayHoldConnections(usage) ? !hasRoom(usage) : isShort);
-    const isFirst = isAnswer && this.samples < FIRST_SAMPLES && this.nextSampleAt <= now + SAMPLE_EVERY_MS;
+    const isFirst = isAnswer && (this.samples === 0 || (this.samples < FIRST_SAMPLES && !this.hasRejected(now)));
     if (isFirst) this.firstUntil = now;
     if (isFirst || (isAnswer && Math.max(now - took, 0) < this.firstUntil)) this.learn(now, took, fillsPool);
     const { slow } = this;
     endpoint.recent = (endpoint.recent * 7 + Math.min(took, slow * 4)) / 8;
     this.hasHung = !isAnswer && took > slow;
-    const isSlow = this.hasHung || endpoint.recent > slow;
+    // A service that usually fills the pool is in a rush, and may answer more slowly than at its start.
+    const isExcused = isAnswer && this.usualShortage > USUALLY && took <= this.patience;
+    const isSlow = !isExcused && (this.hasHung || endpoint.recent > slow);
     if (isAnswer && now >= this.nextSampleAt && !(isSlow && isShort)) this.learn(now, Math.min(took, slow), fillsPool);
     endpoint.suspectUntil = isSlow ? now + took : 0;
     const isNeeded = isShort || endpoint.shortage !== undefined;
@@ -182,9 +217,12 @@ export class Reserve {
     // A crowd of slow calls has been served, so the next one may wait again.
     if (isAnswer && endpoint.hasCrowd && !endpoint.isRejected && usage.own + usage.ownWaiting === 0)
       this.shortage = endpoint.shortage = endpoint.crowd = endpoint.scopedCrowd = undefined;
-    if (!isSlow && took <= slow) {
+    if (isExcused || (!isSlow && took <= slow)) {
       endpoint.isExtended = isNeeded;
-      this.shortage = endpoint.shortage = undefined;
+      const rest = endpoint.shortage;
+      const since = rest?.isFelt ? this.afterAnswer(rest.since, now, took, usage.endpoint + 1) : undefined;
+      endpoint.shortage = rest && since !== undefined ? { ...rest, since, isFelt: false } : undefined;
+      this.shortage = undefined;
       endpoint.isRejected = false;
       this.promptAt = [now, this.siblingPromptAt(endpoint)];
       endpoint.promptAt = now;
@@ -197,13 +235,27 @@ export class Reserve {
     return Math.max(this.usual * SLOW_FACTOR, SLOW_MIN_MS);
   }
 
-  get patience(): number {
-    return Math.max(this.usual * PATIENCE_FACTOR, PATIENCE_MIN_MS);
+  private get late(): number {
+    return Math.max(this.usual * LATE_FACTOR, LATE_MIN_MS);
   }
 
-  /** Whether the service usually fills the pool or has not answered yet, unless a call has just failed slowly. */
-  private get mayFill(): boolean {
-    return !this.hasHung && (this.samples === 0 || this.usualShortage > USUALLY);
+  get patience(): number {
+    return Math.max(this.late, PATIENCE_MIN_MS);
+  }
+
+  private hasRejected(now: number): boolean {
+    return this.nextSampleAt > now + SAMPLE_EVERY_MS;
+  }
+
+  private followStart(now: number, usage: Usage): void {
+    this.firstCallAt ??= now;
+    this.hasFilledAtOnce ||= now < this.firstCallAt + AGENT_WAIT_MS && !hasRoom(usage);
+  }
+
+  private mayFill(now: number, role: Role): boolean {
+    const isStarting = this.hasFilledAtOnce && now < (this.firstCallAt ?? NEVER) + this.patience;
+    const isNew = this.samples === 0 && (role === "job" || isStarting);
+    return role !== "server" && !this.hasHung && (isNew || this.usualShortage > USUALLY);
   }
 
   private followQueue(endpoint: Endpoint, now: number, usage: Usage): Queue {
@@ -220,17 +272,17 @@ export class Reserve {
    */
   private passesInCrowd(endpoint: Endpoint, now: number, usage: Usage, queue: Queue): boolean {
     const kind = usage.isScoped ? "scopedCrowd" : "crowd";
-    // After its wait, only shadow mode lets calls add up.
-    const begins = isCrowded(usage) && now < (endpoint.shortage?.since ?? now) + this.patience;
+    // Calls add up during any long wait, so a crowd must show early.
+    const begins = isCrowded(usage) && now < (endpoint.shortage?.since ?? now) + this.late;
     if (endpoint.isRejected || (!endpoint[kind] && !begins)) return false;
     const crowd = (endpoint[kind] ??= { isOvertaken: false, isFanOut: false });
     const since = Math.min(this.shortage?.since ?? now, endpoint.shortage?.since ?? now);
     crowd.isOvertaken ||= this.siblingPromptAt(endpoint) > since + this.slow;
-    crowd.isFanOut ||= !usage.isScoped && queue.hasSettled(now, usage, this.patience);
+    crowd.isFanOut ||= !usage.isScoped && queue.hasSettled(now, usage, this.late);
 
     // The first answers may belong to calls from before a lock, and long ones may be queueing for connections.
     const isAnswering = this.keepsUp(endpoint, now) && endpoint.answeredAt > queue.since + this.slow;
-    const areSiblingsStuck = now >= since + this.patience && usage.own > usage.endpoint;
+    const areSiblingsStuck = now >= since + this.late && usage.own > usage.endpoint;
     const hasHealthySibling = crowd.isOvertaken || (this.hasSibling(endpoint, now) && !areSiblingsStuck);
     return isAnswering || (!this.hasHung && (crowd.isFanOut || !hasHealthySibling));
   }
@@ -247,9 +299,9 @@ export class Reserve {
     return usage.endpoint === 0 && now < this.fanOutUntil;
   }
 
-  /** Whether the name's latest answer is fresh, and took at most two waits. */
+  /** Whether the name's latest answer is fresh, and took at most twice as long as a late call. */
   private keepsUp(endpoint: Endpoint, now: number): boolean {
-    return now < endpoint.answeringUntil && endpoint.answeringUntil <= endpoint.answeredAt + this.patience * 2;
+    return now < endpoint.answeringUntil && endpoint.answeringUntil <= endpoint.answeredAt + this.late * 2;
   }
 
   /** Returns the use that counts against a name. */
@@ -280,8 +332,11 @@ export class Reserve {
 
   /** Returns the name's shortage, and that of its service if no sibling has room either. */
   private beginShortage(endpoint: Endpoint, now: number, usage: Usage): readonly [Shortage, Shortage] {
-    const own = (endpoint.shortage ??= { since: now, lastSent: now });
-    return [own, hasRoom(endpoint.asSuspect(now, usage)) ? own : (this.shortage ??= { since: now, lastSent: now })];
+    const fresh = { since: now, lastSent: now, isFelt: true };
+    if (!endpoint.shortage?.isFelt && now >= endpoint.promptAt + this.slow) endpoint.shortage = undefined;
+    const own = (endpoint.shortage ??= { ...fresh });
+    own.isFelt = true;
+    return [own, hasRoom(endpoint.asSuspect(now, usage)) ? own : (this.shortage ??= fresh)];
   }
 
   private hasSibling(endpoint: Endpoint, now: number): boolean {
@@ -300,6 +355,6 @@ export class Reserve {
   }
 }
 
-function probeDue({ since, lastSent }: Shortage, patience: number): number {
-  return lastSent + Math.max(lastSent - since, patience * 2);
+function probeDue({ since, lastSent }: Shortage, late: number): number {
+  return lastSent + Math.max(lastSent - since, late * 2);
 }

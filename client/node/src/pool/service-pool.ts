@@ -32,19 +32,21 @@ export class ServicePool {
     const { slow, patience } = this.reserve;
     const since = (name.waitsSince ??= now);
     if (sibling >= since + slow) name.overtakenAt ??= sibling;
-    if (now < since + patience) return since + patience;
+    const waitEnds = since + this.reserve.wait(now);
+    if (now < waitEnds) return waitEnds;
     const deadline = Math.max(since, sibling) + SILENCE_MAX_MS;
     if (now >= deadline) return "allow";
     const isStuck = sibling >= (name.overtakenAt ?? Infinity) + patience && now < sibling + patience;
     const hasWorker = usage.hasCall || hasRoom(withMore(usage, usage.ownWaiting));
-    return isStuck || !hasWorker ? "reject" : deadline;
+    return isStuck || !hasWorker ? this.reserve.reject(now) : deadline;
   }
 
   recordAnswer(name: PooledName, now: number, took: number): void {
     if (took > this.reserve.slow) return;
     this.answeredAt = [now, this.siblingAnsweredAt(name)];
     name.answeredAt = now;
-    name.waitsSince = name.overtakenAt = undefined;
+    name.overtakenAt = undefined;
+    name.waitsSince &&= this.reserve.afterAnswer(name.waitsSince, now, took, this.size);
   }
 
   private siblingAnsweredAt(name: PooledName): number {

@@ -2,7 +2,9 @@
 
 import type { Choice } from "../choose/choice";
 import { CANCELLED, type Outcome } from "../outcome/outcome";
+import { isJob } from "../wait-option";
 import type { PoolUse, Waiter } from "./pool";
+import type { Admission } from "./reserve";
 import type { Progress, Scope } from "./scope";
 import type { ScopeCalls } from "./scope-calls";
 import type { Slot } from "./slot";
@@ -93,12 +95,13 @@ export class Worker {
     });
   }
 
-  /** Returns whether a call with a wait gets room at once. `queued` is 1 if it is in its queue. */
-  tryTake(caller: Caller, queued: 0 | 1): boolean {
+  /** Takes a worker for a call with a wait, if there is room at once. `queued` is 1 if it is in its queue. */
+  tryTake(caller: Caller, queued: 0 | 1): Admission {
     this.beginAdmission(caller);
-    this.endAdmission(caller, this.use.admitAttempt(this.request, queued));
+    const admission = this.use.admitAttempt(this.request, queued, isJob(caller.waitMs));
+    this.endAdmission(caller, admission === "allow");
     this.use.pool.wake();
-    return this.isHeld;
+    return admission;
   }
 
   /** Returns whether a second attempt gets room at once. */

@@ -51,6 +51,11 @@ export class Lane {
     this.latest = refusal;
   }
 
+  /** Takes a refusal that has ended a wait. The calls behind that one attempt at once, because they hold workers too. */
+  dismiss(refusal: Refusal): void {
+    this.latest = refusal;
+  }
+
   /** Schedules the attempt after an allowed one. */
   advance({ isUnguarded }: Allowed): void {
     this.progressedAt = performance.now();

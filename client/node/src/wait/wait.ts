@@ -6,6 +6,7 @@ import { pause } from "../base/abort";
 import { type Allowed, attempt, type Decider, Refusal, type Verdict } from "../call/attempt";
 import type { Grant } from "../call/grant";
 import type { Tally } from "../link/tally";
+import { PATIENCE_MIN_MS } from "../pool/reserve";
 import { type Caller, Worker } from "../pool/worker";
 import { isJob } from "../wait-option";
 import { type Lane, Place, WaitQueue } from "./queue";
@@ -21,20 +22,19 @@ export function acquireWithin(link: Decider, tally: Tally, caller: Caller): Gran
 }
 
 class WaitingCall {
-  private readonly expiry: number;
+  private readonly arrivedAt = performance.now();
 
   constructor(
     private readonly link: Decider,
     private readonly queue: WaitQueue,
     private readonly caller: Caller,
-  ) {
-    this.expiry = performance.now() + caller.waitMs;
-  }
+  ) {}
 
   async acquire(first: Refusal | Promise<Verdict>): Promise<Grant> {
     const { queue, caller } = this;
     let verdict = first instanceof Refusal ? first : await first;
-    if (verdict instanceof Refusal && this.mayWait() && queue.tally.use.pool.permitWaiters < WAITERS_MAX)
+    const hasPlace = queue.tally.use.pool.permitWaiters < WAITERS_MAX;
+    if (verdict instanceof Refusal && this.mayWait() && hasPlace && !this.givesUp(verdict))
       verdict = await this.waitInQueue(verdict);
     if (verdict instanceof Refusal) throw caller.hasEnded ? new Error("the caller has left") : queue.reject(verdict);
     if (verdict.drillDelayMs) await queue.tally.waitForDrill(verdict.drillDelayMs);
@@ -43,6 +43,10 @@ class WaitingCall {
 
   private mayWait(): boolean {
     return !this.caller.hasEnded && !this.link.closing.aborted;
+  }
+
+  private givesUp(refusal: Refusal): boolean {
+    return refusal.isHang && !isJob(this.caller.waitMs);
   }
 
   private async waitInQueue(refusal: Refusal): Promise<Verdict> {
@@ -54,7 +58,8 @@ class WaitingCall {
     caller.onLeave = () => place.wake?.();
     queue.tally.use.pool.warnOfWaiters();
     try {
-      return (await this.poll(lane, place)) ?? lane.latest;
+      const waitMs = Math.max(caller.waitMs, refusal.isPause ? PATIENCE_MIN_MS : 0);
+      return (await this.poll(lane, place, this.arrivedAt + waitMs)) ?? lane.latest;
     } finally {
       caller.onLeave = undefined;
       queue.leave(lane, place);
@@ -64,8 +69,8 @@ class WaitingCall {
   }
 
   /** Repeats the attempt once the call is the first of its lane. */
-  private async poll(lane: Lane, place: Place): Promise<Allowed | undefined> {
-    const { link, queue, caller, expiry } = this;
+  private async poll(lane: Lane, place: Place, expiry: number): Promise<Allowed | undefined> {
+    const { link, queue, caller } = this;
     for (let now = performance.now(); now < expiry && this.mayWait(); now = performance.now()) {
       const pauseMs = Math.min(lane.nextAttempt(place), expiry) - now;
       const delay = pauseMs > 0 ? pause(pauseMs, link.closing, (end) => (place.wake = end)) : link.dueTurn();
@@ -81,6 +86,10 @@ class WaitingCall {
       if ("grant" in verdict) {
         lane.advance(verdict);
         return verdict;
+      }
+      if (this.givesUp(verdict)) {
+        lane.dismiss(verdict);
+        break;
       }
       lane.postpone(verdict);
     }

@@ -17,7 +17,7 @@ function runStep(reserve, pool, { endpoint, pooled }, step) {
   const counts = { workers, total: own + others, own, endpoint: own - siblings, waiting, ownWaiting };
   const usage = { ...counts, scoped, scopedWaiting, parallel, isScoped, hasCall, hasPool };
   const held = { own: own + calls, endpoint: usage.endpoint + calls };
-  if (op === "admit") return reserve.admit(endpoint, at, usage);
+  if (op === "admit") return reserve.admit(endpoint, at, usage, step.role ?? "unknown");
   if (op === "await") return reserve.awaitsAgent(at, usage) ?? "allow";
   if (op === "pool_admit") return pool.admit(pooled, at, held, usage);
   if (op === "pool_size") pool.size = step.size;

@@ -15,7 +15,7 @@ from ..pool.accounts import Accounts
 from ..pool.connections import ConnectionShare
 from ..pool.pool import Account, Worker, lock
 from ..pool.progress import current_request
-from ..pool.reserve import ALLOW, PATIENCE_MIN, REJECT
+from ..pool.reserve import ALLOW, LATE_MIN, REJECT
 from ..rejected import Rejected
 from . import nesting
 from .page import PagePermit
@@ -101,7 +101,7 @@ class Admission:
                 slots.borrowed.set(ticket)
             while account.connections and (until := self._connect(worker, account.connections, wake, may_wait)):
                 # A call that rests frees its connection without waking this one.
-                yield min(max(until - monotonic_ns(), 0), PATIENCE_MIN) / 1e9
+                yield min(max(until - monotonic_ns(), 0), LATE_MIN) / 1e9
             is_shared, has_orphans = bool(account.pool.size.group), self._accounts.has_orphans(account)
             is_left_to_agent = is_shared and not has_orphans
             may_be_local = False
@@ -251,6 +251,12 @@ def new_worker(client: Owner, service: Callee) -> Worker:
     """Returns a worker that does not count yet."""
     with lock[0]:
         return _worker_for(client, *_locate(client, service))
+
+
+def account_of(client: Owner, service: Callee) -> Account:
+    """Returns where a new call would count."""
+    with lock[0]:
+        return _locate(client, service)[0]
 
 
 def _locate(client: Owner, service: Callee) -> tuple[Account, origins.Request | None]:

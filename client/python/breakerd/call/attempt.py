@@ -56,7 +56,8 @@ class Attempt(Admission):
                 return
             mode, _ = self._accounts.limits(worker.account.path)
             until = worker.awaits_agent()
-            admission = until or (ALLOW if mode == OFF else worker.admit(is_attempt=True, is_queued=self._is_queued))
+            is_job = self.wait_us > JOB_WAIT_US
+            admission = until or (ALLOW if mode == OFF else worker.admit(is_attempt=True, is_queued=self._is_queued, is_job=is_job))
             if admission == ALLOW or mode != ENFORCE:
                 self._would_reject |= admission == REJECT
                 worker.take()
@@ -82,3 +83,6 @@ class Attempt(Admission):
         rejected = self._pool_full(held)
         rejected._would_wait = admission != REJECT
         return rejected
+
+
+JOB_WAIT_US = 3_000_000  # A call with a longer wait is a job.

@@ -25,7 +25,7 @@ from . import origins
 from .connections import ConnectionShare
 from .origins import Request, numbers
 from .progress import RequestScope
-from .reserve import ALLOW, FIRST_SAMPLES, REJECT, SAMPLE_EVERY, Endpoint, Reserve, Usage
+from .reserve import ALLOW, FIRST_SAMPLES, REJECT, SAMPLE_EVERY, Endpoint, Reserve, Role, Usage
 from .scope_counts import Level, ScopeCounts
 from .servers import TASKS, UNKNOWN
 from .sizes import SERVER, Size
@@ -42,6 +42,7 @@ class Pool(Level):
         self.workers = min(size.threads, size.workers) if size.group else size.workers
         self.counts_requests = size.kind != UNKNOWN and size.workers > 1 and origins.is_tracked
         self.counts_scopes = size.source >= SERVER and size.workers > 1 and not self.counts_requests
+        self.role: Role = "server" if size.source == SERVER or size.kind != UNKNOWN else "unknown" if size.source > SERVER else "job"
         self.half = self.workers // 2 if self.workers > 1 else sys.maxsize  # Less `queued`.
         if size.group:
             self.half = max(math.ceil(size.part / 2) - 1, 0)
@@ -327,10 +328,12 @@ class Worker:
     def awaits_agent(self) -> int | None:
         """Returns until when it waits for what the agent knows. This needs `lock`."""
         account = self.account
-        is_needed = not (account.reserve.samples or account.pool.size.group)
-        return account.reserve.awaits_agent(monotonic_ns(), self.usage()) if is_needed else None
+        if account.reserve.samples:
+            return None
+        until = account.reserve.awaits_agent(monotonic_ns(), self.usage())
+        return None if account.pool.size.group else until
 
-    def admit(self, *, is_attempt: bool = False, is_queued: bool = False) -> int:
+    def admit(self, *, is_attempt: bool = False, is_queued: bool = False, is_job: bool = False) -> int:
         """Applies the rule. Queued calls do not count against an attempt, or they could deadlock. This needs `lock`."""
         account, pool = self.account, self.account.pool
         if pool.held < pool.half or not self.number or account in self._own_calls():
@@ -345,7 +348,7 @@ class Worker:
                 waiting=usage.waiting + pool.queued - is_queued,
                 own_waiting=usage.own_waiting + account.service.queued - is_queued,
             )
-        return account.reserve.admit(account.endpoint, monotonic_ns(), usage)
+        return account.reserve.admit(account.endpoint, monotonic_ns(), usage, "job" if is_job else pool.role)
 
     def wait(self, wake: Callable[[], None]) -> None:
         """Joins the queue, or keeps its place. This needs `lock`."""

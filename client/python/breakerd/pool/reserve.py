@@ -4,10 +4,13 @@ It is pure: times are nanoseconds since any fixed moment.
 """
 
 from dataclasses import dataclass, field
-from typing import NamedTuple
+from typing import Literal, NamedTuple
 
 # Any other admission is a time: ask again when the pool changes, and at the latest then.
 ALLOW, REJECT = 0, -1
+
+# What is known of the program that makes a call.
+type Role = Literal["server", "job", "unknown"]
 
 
 class Usage(NamedTuple):
@@ -84,9 +87,10 @@ class Usage(NamedTuple):
 class _Shortage:
     since: int
     last_sent: int
+    is_felt: bool = True  # Whether a call has lacked room since the latest answer in time.
 
-    def probe_due(self, patience: int) -> int:
-        return self.last_sent + max(self.last_sent - self.since, patience * 2)
+    def probe_due(self, late: int) -> int:
+        return self.last_sent + max(self.last_sent - self.since, late * 2)
 
 
 @dataclass(slots=True)
@@ -105,8 +109,8 @@ class _Queue:
             quiet_at, delayed = now + gap * QUIET_GAPS, self.settles_at + self.gap_min * GAPS_PER_CALL * (width - self.peak)
             self.peak, self.settles_at = width, min(quiet_at, delayed) if self.peak else quiet_at
 
-    def has_settled(self, now: int, usage: Usage, patience: int) -> bool:
-        return self.peak > 0 and usage.unscoped_waiting() > 0 and self.settles_at <= min(now, self.since + patience)
+    def has_settled(self, now: int, usage: Usage, within: int) -> bool:
+        return self.peak > 0 and usage.unscoped_waiting() > 0 and self.settles_at <= min(now, self.since + within)
 
 
 @dataclass(slots=True)
@@ -158,6 +162,9 @@ class Reserve:
     next_sample_at: int = 0
     first_until: int = 0  # When the latest of the first samples ended. Calls that began earlier count too.
     agent_due: int | None = None  # Until when calls wait for the agent's first reply; 0 once it has come.
+    first_call_at: int | None = None  # With the next, whether the share filled at once, as when a batch job starts.
+    has_filled_at_once: bool = False
+    hang_until: int = 0  # Until when the patience is spent.
     has_hung: bool = False  # Whether the latest call was slow and got no answer.
     fan_out_until: int = 0  # Until when a slow fan-out in scopes may exceed the share.
     queue: _Queue | None = None
@@ -178,21 +185,24 @@ class Reserve:
 
     def awaits_agent(self, now: int, usage: Usage) -> int | None:
         """Returns until when a call waits for that reply. This comes before `admit`, in any mode."""
+        self._follow_start(now, usage)
         if self.samples or usage.has_call or usage.has_room():
             return None
         if self.agent_due is None:
             self.agent_due = now + AGENT_WAIT
         return self.agent_due if now < self.agent_due else None
 
-    def admit(self, endpoint: Endpoint, now: int, usage: Usage) -> int:
+    def admit(self, endpoint: Endpoint, now: int, usage: Usage, role: Role) -> int:
         """Decides a call."""
+        self._follow_start(now, usage)
         # Its request holds a worker already.
         if usage.has_call:
             return ALLOW
         queue = self._follow_queue(endpoint, now, usage)
         usage = usage.without_background()
         # A reserve would only slow down a batch job or a crowd.
-        if self._passes_in_crowd(endpoint, now, usage, queue) or self._may_fill(endpoint):
+        role = "server" if role == "unknown" and usage.is_scoped else role
+        if self._passes_in_crowd(endpoint, now, usage, queue) or self._may_fill(endpoint, now, role):
             return ALLOW
         # Parallel calls that are slow but answered do not hang, so the wait begins again.
         if self._passes_as_slow_fan_out(endpoint, now, usage):
@@ -206,16 +216,33 @@ class Reserve:
         # If only parallel calls are in its way, their first answer shows that they are not locked.
         if usage.own > requests.own and (until := endpoint.awaits_answer(now, requests)):
             return until
-        # A pause costs no call.
+        # A pause costs no call. If slow answers have ended it, the next calls get their time too.
         shortages = self._begin_shortage(endpoint, now, usage)
-        deadline = min(of.since for of in shortages) + self.patience()
+        since = min(of.since for of in shortages)
+        wait_ends = since + self.wait(now)
+        deadline = max(wait_ends, min(endpoint.answered_at, wait_ends) + self.slow()) if now >= self.hang_until else wait_ends
         if now < deadline:
             return queue.settles_at if now < queue.settles_at < deadline else deadline
-        # A probe notices a recovery while the earlier calls are stuck.
-        endpoint.is_extended = False
-        if strict.has_extended_room() and all(now >= of.probe_due(self.patience()) for of in shortages):
+        # A probe notices a recovery while the earlier calls are stuck. The calls that have waited must not all become one.
+        endpoint.is_extended &= _is_within(endpoint.prompt_at, self.slow(), now)
+        probe_due = max(since + self.patience() + self._late(), *(of.probe_due(self._late()) for of in shortages))
+        if strict.has_extended_room() and now >= probe_due:
             return ALLOW
-        self.next_sample_at, endpoint.is_rejected = now + LEARNING_PAUSE, True
+        self.next_sample_at, endpoint.is_rejected = now + HANG_LINGERS, True
+        return self.reject(now)
+
+    def wait(self, now: int) -> int:
+        """Returns how long calls wait for room. The patience is spent once in a hang."""
+        return self.slow() if now < self.hang_until and not self.is_task_queue else self.patience()
+
+    def after_answer(self, since: int, now: int, took: int, held: int) -> int | None:
+        """Returns the new start of a wait, unless this answer in time ends it. It was one of `held` calls."""
+        since = max(since, now - self.wait(now) * 2) + took * ANSWER_WEIGHT // held
+        return since if since < now and not self.is_task_queue else None
+
+    def reject(self, now: int) -> int:
+        """Records that such a wait has ended without room."""
+        self.hang_until = now + HANG_LINGERS
         return REJECT
 
     def record_sent(self, endpoint: Endpoint, now: int) -> None:
@@ -230,7 +257,7 @@ class Reserve:
         is_short = self.shortage is not None or not self._as_connections(endpoint, now, usage).has_room()
         is_crowded = endpoint.crowds or (self.queue and self.queue.peak)
         fills_pool = not is_crowded and (not usage.has_room() if usage.may_hold_connections() else is_short)
-        is_first = is_answer and self.samples < FIRST_SAMPLES and self.next_sample_at <= now + SAMPLE_EVERY
+        is_first = is_answer and (self.samples == 0 or (self.samples < FIRST_SAMPLES and not self._has_rejected(now)))
         if is_first:
             self.first_until = now
         if is_first or (is_answer and max(now - took, 0) < self.first_until):
@@ -238,7 +265,8 @@ class Reserve:
         slow = self.slow()
         endpoint.recent = (endpoint.recent * 7 + min(took, slow * 4)) // 8
         self.has_hung = not is_answer and took > slow
-        is_excused = self.is_task_queue and is_answer
+        # A service that usually fills the pool is in a rush, and may answer more slowly than at its start.
+        is_excused = is_answer and (self.is_task_queue or (self.usual_shortage > USUALLY and took <= self.patience()))
         is_slow = not is_excused and (self.has_hung or endpoint.recent > slow)
         if is_answer and now >= self.next_sample_at and not (is_slow and is_short):
             self._learn(now, min(took, slow), fills_pool)
@@ -255,8 +283,10 @@ class Reserve:
         is_in_time = is_excused or (not is_slow and took <= slow)
         if is_in_time:
             endpoint.is_extended = is_needed
-            self.shortage = endpoint.shortage = None
-            endpoint.is_rejected = False
+            rest = endpoint.shortage
+            since = self.after_answer(rest.since, now, took, usage.endpoint + 1) if rest and rest.is_felt else None
+            endpoint.shortage = _Shortage(since, rest.last_sent, is_felt=False) if rest and since else None
+            self.shortage, endpoint.is_rejected = None, False
             self.prompt_at, endpoint.prompt_at = (now, self._sibling_prompt_at(endpoint)), now
         elif is_slow and endpoint.prompt_at in self.prompt_at:
             self.prompt_at = (self._sibling_prompt_at(endpoint), None)
@@ -266,9 +296,19 @@ class Reserve:
         """Returns the duration beyond which a call is slow."""
         return max(self.usual * SLOW_FACTOR, SLOW_MIN)
 
+    def _late(self) -> int:
+        return max(self.usual * LATE_FACTOR, TASK_PATIENCE if self.is_task_queue else LATE_MIN)
+
     def patience(self) -> int:
-        """Returns how long calls wait for an answer in time."""
-        return max(self.usual * PATIENCE_FACTOR, TASK_PATIENCE if self.is_task_queue else PATIENCE_MIN)
+        """Returns how long calls wait for an answer in time, when a hang begins."""
+        return max(self._late(), PATIENCE_MIN)
+
+    def _has_rejected(self, now: int) -> bool:
+        return self.next_sample_at > now + SAMPLE_EVERY
+
+    def _follow_start(self, now: int, usage: Usage) -> None:
+        self.first_call_at = self.first_call_at or now
+        self.has_filled_at_once |= now < self.first_call_at + AGENT_WAIT and not usage.has_room()
 
     def _follow_queue(self, endpoint: Endpoint, now: int, usage: Usage) -> _Queue:
         endpoint.review_crowds(usage)
@@ -279,17 +319,17 @@ class Reserve:
 
     def _passes_in_crowd(self, endpoint: Endpoint, now: int, usage: Usage, queue: _Queue) -> bool:
         """A name that does not answer leaves room to a healthy sibling, unless its calls are a fan-out."""
-        # After its wait, only shadow mode lets calls add up.
-        begins = usage.is_crowded() and (endpoint.shortage is None or now < endpoint.shortage.since + self.patience())
+        # Calls add up during any long wait, so a crowd must show early.
+        begins = usage.is_crowded() and (endpoint.shortage is None or now < endpoint.shortage.since + self._late())
         if endpoint.is_rejected or not (begins or usage.is_scoped in endpoint.crowds):
             return False
         crowd = endpoint.crowds.setdefault(usage.is_scoped, _Crowd())
         since = min((of.since for of in (self.shortage, endpoint.shortage) if of), default=now)
         crowd.is_overtaken |= (self._sibling_prompt_at(endpoint) or 0) > since + self.slow()
-        crowd.is_fan_out |= not usage.is_scoped and queue.has_settled(now, usage, self.patience())
+        crowd.is_fan_out |= not usage.is_scoped and queue.has_settled(now, usage, self._late())
         # The first answers may belong to calls from before a lock, and long ones may be queueing for connections.
         is_answering = self._keeps_up(endpoint, now) and endpoint.answered_at > queue.since + self.slow()
-        are_siblings_stuck = now >= since + self.patience() and usage.own > usage.endpoint
+        are_siblings_stuck = now >= since + self._late() and usage.own > usage.endpoint
         has_healthy_sibling = crowd.is_overtaken or (self._has_sibling(endpoint, now) and not are_siblings_stuck)
         return is_answering or (not self.has_hung and (crowd.is_fan_out or not has_healthy_sibling))
 
@@ -305,11 +345,14 @@ class Reserve:
         return usage.endpoint == 0 and now < self.fan_out_until
 
     def _keeps_up(self, endpoint: Endpoint, now: int) -> bool:
-        return now < endpoint.answering_until <= endpoint.answered_at + self.patience() * 2
+        return now < endpoint.answering_until <= endpoint.answered_at + self._late() * 2
 
-    def _may_fill(self, endpoint: Endpoint) -> bool:
+    def _may_fill(self, endpoint: Endpoint, now: int, role: Role) -> bool:
+        role = "job" if self.is_task_queue else role
+        is_starting = self.has_filled_at_once and _is_within(self.first_call_at, self.patience(), now)
+        is_new = self.samples == 0 and (role == "job" or is_starting)
         has_backlog = self.is_task_queue and endpoint.is_extended
-        return not self.has_hung and (self.samples == 0 or self.usual_shortage > USUALLY or has_backlog)
+        return role != "server" and not self.has_hung and (is_new or self.usual_shortage > USUALLY or has_backlog)
 
     def _count(self, endpoint: Endpoint, now: int, usage: Usage) -> Usage:
         """Returns the use that counts against a name."""
@@ -329,7 +372,10 @@ class Reserve:
 
     def _begin_shortage(self, endpoint: Endpoint, now: int, usage: Usage) -> tuple[_Shortage, _Shortage]:
         """Returns the name's shortage, and that of its service if no sibling has room either."""
+        if endpoint.shortage and not (endpoint.shortage.is_felt or _is_within(endpoint.prompt_at, self.slow(), now)):
+            endpoint.shortage = None
         endpoint.shortage = shared = endpoint.shortage or _Shortage(now, now)
+        shared.is_felt = True
         if not endpoint.as_suspect(now, usage).has_room():
             self.shortage = shared = self.shortage or _Shortage(now, now)
         return endpoint.shortage, shared
@@ -354,7 +400,9 @@ def _is_within(then: int | None, period: int, now: int) -> bool:
 # The reference explains these.
 SHARE, EXTENDED_SHARE = 3, 7
 USUALLY = 1 / 3
-PATIENCE_MIN, PATIENCE_FACTOR = 750_000_000, 4
+ANSWER_WEIGHT = 2
+PATIENCE_MIN = 3_000_000_000
+LATE_MIN, LATE_FACTOR = 750_000_000, 4
 BURST_MIN, QUIET_GAPS, GAPS_PER_CALL = 20_000_000, 20, 3
 TASK_PATIENCE = 10_000_000_000
 SILENCE_MAX = 10_000_000_000
@@ -362,5 +410,5 @@ AGENT_WAIT = 250_000_000
 PROMPT_FOR = 60_000_000_000
 SLOW_MIN, SLOW_FACTOR = 100_000_000, 3
 SAMPLE_EVERY, SAMPLES_MAX, FIRST_SAMPLES = 100_000_000, 3_000, 20
-LEARNING_PAUSE = 10_000_000_000
+HANG_LINGERS = 10_000_000_000
 MILLION = 1_000_000

@@ -5,6 +5,8 @@ Everything here needs the lock of the pools.
 
 from .origins import numbers
 
+SCOPE_BIT = 1 << 62
+
 
 class Level:
     """The use of a whole pool, or of its part for one service or one name."""
@@ -31,7 +33,7 @@ class ScopeCounts:
     __slots__ = ("in_flight", "number", "waiting")
 
     def __init__(self) -> None:
-        self.number = next(numbers)  # For the agent.
+        self.number = next(numbers) | SCOPE_BIT  # For the agent.
         self.in_flight: dict[Level, int] = {}
         self.waiting: dict[Level, int] = {}
 

@@ -2,7 +2,7 @@
 
 from dataclasses import dataclass
 
-from .reserve import ALLOW, PROMPT_FOR, REJECT, SILENCE_MAX, Reserve, Usage
+from .reserve import ALLOW, PROMPT_FOR, SILENCE_MAX, Reserve, Usage
 
 
 @dataclass(slots=True)
@@ -33,19 +33,20 @@ class ServicePool:
         if sibling >= since + reserve.slow():
             name.overtaken_at = name.overtaken_at or sibling
         patience, deadline = reserve.patience(), max(since, sibling) + SILENCE_MAX
-        if now < since + patience:
-            return since + patience
+        if now < since + reserve.wait(now):
+            return since + reserve.wait(now)
         if now >= deadline:
             return ALLOW
         is_stuck = name.overtaken_at is not None and sibling >= name.overtaken_at + patience and now < sibling + patience
         has_worker = usage.has_call or usage.with_more(usage.own_waiting).has_room()
-        return REJECT if is_stuck or not has_worker else deadline
+        return reserve.reject(now) if is_stuck or not has_worker else deadline
 
     def record_answer(self, name: PooledName, now: int, took: int, reserve: Reserve) -> None:
         """Records a success or an ignored answer."""
         if took <= reserve.slow():
             self.answered_at = (now, self._sibling_answered_at(name))
-            name.answered_at, name.waits_since, name.overtaken_at = now, None, None
+            name.answered_at, name.overtaken_at = now, None
+            name.waits_since = name.waits_since and reserve.after_answer(name.waits_since, now, took, self.size)
 
     def _sibling_answered_at(self, name: PooledName) -> int | None:
         return self.answered_at[self.answered_at[0] == name.answered_at]

@@ -11,6 +11,7 @@ from typing import Literal
 from ..base.alarms import Alarm
 from ..base.names import SERVICES_MAX
 from ..base.wire import QUEUE_REPORT, pack
+from ..call.attempt import JOB_WAIT_US
 from ..pool.pool import lock
 from ..pool.slots import HeldSlot
 from ..rejected import Rejected
@@ -29,6 +30,14 @@ class Refusal:
         self.retry_after = rejected.retry_after
         self._at = monotonic()
         self._fields = (rejected.service, rejected.state, rejected.reason, rejected.evidence)
+
+    def is_hang(self) -> bool:
+        """Returns whether a hang has outlasted the patience, so that only jobs wait."""
+        return not self.would_wait and (self.by == "reserve" or self.code == "pool_full")
+
+    def is_pause(self) -> bool:
+        """Returns whether even a call without a wait would wait through this."""
+        return self.would_wait or self.code == "calls_overdue"
 
     def rejection(self) -> Rejected:
         """Returns a new exception with a current retry hint."""
@@ -203,7 +212,6 @@ def _key(path: str, wait_us: int) -> Key:
 
 
 CALLS_MAX = 100_000
-JOB_WAIT_US = 3_000_000  # A call with a longer wait is a job.
 # Times in seconds.
 PAUSE_MIN, PAUSE_MAX = 0.001, 0.1
 RELEASE_TIME, RELEASE_CALLS = 0.5, 10

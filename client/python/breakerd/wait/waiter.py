@@ -9,12 +9,13 @@ from typing import cast
 from ..base import forks
 from ..base.alarms import Alarm
 from ..call import nesting
-from ..call.admission import new_worker, report_use
-from ..call.attempt import Attempt, WaitingClient
+from ..call.admission import account_of, new_worker, report_use
+from ..call.attempt import JOB_WAIT_US, Attempt, WaitingClient
 from ..outcome.marks import Mark, set_mark
 from ..permit import Permit
 from ..pool import servers, sizes
 from ..pool.pool import Account, lock
+from ..pool.reserve import PATIENCE_MIN
 from ..rejected import Rejected
 from ..service import Service
 from .queues import Lane, Refusal
@@ -60,6 +61,10 @@ class Waiter:
 
     def _steps(self) -> Generator[float]:
         if not self._attempt(self._service):
+            if self._gives_up():
+                raise self._rejection(self._refusal, account_of(self._client, self._target))
+            if self._refusal.is_pause():
+                self._until += max(PATIENCE_MIN / 1e9 - self._wait_us / 1e6, 0)
             with nesting.without_permits(self._service.path, self._is_guard), self._holding_worker() as account:
                 while not (yield from self._wait_in_queue(account)):
                     # The caller's deadline ends this sleep, unless it is extended.
@@ -96,10 +101,17 @@ class Waiter:
                         lane.note_grant(is_guarded=self.permit.guarded)
                         return True
                     lane.note_refusal(self._refusal)
+                    if self._gives_up():
+                        # The calls behind it must not hold their workers either.
+                        lane.due = 0.0
+                        break
             raise self._rejection(lane.refusal, account)
         finally:
             if lane is not None:
                 self._queues.leave(lane, self._alarm)
+
+    def _gives_up(self) -> bool:
+        return self._wait_us <= JOB_WAIT_US and self._refusal.is_hang()
 
     def _is_closed(self) -> bool:
         return self._closings != self._queues.closings

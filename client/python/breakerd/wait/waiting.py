@@ -7,12 +7,11 @@ from typing import Any
 
 from ..base import alarms, loops
 from ..call import holding
-from ..call.attempt import WaitingClient
+from ..call.attempt import JOB_WAIT_US, WaitingClient
 from ..outcome.classifier import Classifier, Classify
 from ..permit import Permit, enclosing
 from ..pool.pool import Account
 from ..service import Function, Service
-from .queues import JOB_WAIT_US
 from .waiter import Waiter, arrive, microseconds
 
 

@@ -25,7 +25,10 @@ def run_step(reserve: Reserve, pool: ServicePool, endpoint: Endpoint, name: Pool
     held = (own + step["calls"], usage.endpoint + step["calls"])
     match step["op"]:
         case "admit" | "pool_admit" as op:
-            admission = reserve.admit(endpoint, now, usage) if op == "admit" else pool.admit(name, now, held, usage, reserve)
+            if op == "admit":
+                admission = reserve.admit(endpoint, now, usage, step["role"] or "unknown")
+            else:
+                admission = pool.admit(name, now, held, usage, reserve)
             return {ALLOW: "allow", REJECT: "reject"}.get(admission, admission / MS)
         case "await":
             due = reserve.awaits_agent(now, usage)

@@ -1,6 +1,7 @@
 //! Acquires the permit of a call that can wait for it.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use tokio::sync::Mutex;
 use tokio::time::{Instant, sleep_until, timeout_at};
@@ -15,6 +16,7 @@ use crate::error::Rejected;
 use crate::fast_path::entry::ServiceEntry;
 use crate::fast_path::wait_queue::{Refusal, RefusedBy, WaitQueue};
 use crate::options::AcquireOptions;
+use crate::reserve::PATIENCE_MIN;
 use crate::wire::waiting::{WaitReport, is_job};
 use crate::wire::{CallReport, Outcome, micros};
 
@@ -27,6 +29,12 @@ struct Waiter<'s, 'i> {
     is_queued: bool,
 }
 
+/// What a call does after a refusal.
+enum Next {
+    Wait,
+    GiveUp,
+}
+
 pub(super) async fn ask<'s>(
     client: &'s Client,
     entry: &'s Arc<ServiceEntry>,
@@ -37,10 +45,12 @@ pub(super) async fn ask<'s>(
     let mut waiter = Waiter { inner, client, entry, queue, options, is_queued: false };
     let own_turn = waiter.turn_within_guard();
     let is_first = own_turn.as_ref().is_some_and(|turn| turn.try_lock().is_ok()) || queue.state().calls == 0;
-    if (is_first || scoped::continues(client, entry))
-        && let Some(permit) = waiter.attempt().await
-    {
-        return Ok(permit);
+    if is_first || scoped::continues(client, entry) {
+        match waiter.attempt().await {
+            Ok(permit) => return Ok(permit),
+            Err(Next::GiveUp) => return Err(waiter.reject()),
+            Err(Next::Wait) => {}
+        }
     }
     // The first attempt may have revealed the limit.
     let own_turn = own_turn.or_else(|| waiter.turn_within_guard());
@@ -76,8 +86,9 @@ impl<'s> Waiter<'s, '_> {
 
     /// The task's deadline must leave time for the call, or a long queue would send only calls that time out.
     fn deadline(&self, began: Instant) -> Instant {
+        let least = if self.queue.state().latest_refusal(began).is_pause() { PATIENCE_MIN } else { Duration::ZERO };
         let (until, needed) = (
-            began + self.client.wait().max(self.options.wait.min(WAIT_MAX)),
+            began + self.client.wait().max(self.options.wait.min(WAIT_MAX)).max(least),
             self.client.pool().ledger().slow(self.entry),
         );
         deadline::limit(None).map_or(until, |left| until.min(Instant::now() + (left - needed.min(left / 2))))
@@ -95,24 +106,30 @@ impl<'s> Waiter<'s, '_> {
                 return None;
             }
             self.inner.inspect(|inner| inner.borrow_again());
-            if let Some(permit) = self.attempt().await {
-                self.queue.state().record_release(Instant::now(), permit.is_unguarded());
-                return Some(permit);
+            match self.attempt().await {
+                Ok(permit) => {
+                    self.queue.state().record_release(Instant::now(), permit.is_unguarded());
+                    return Some(permit);
+                }
+                Err(Next::GiveUp) => return None,
+                Err(Next::Wait) => drop(self.inner.and_then(InnerCall::take_loan)),
             }
-            drop(self.inner.and_then(InnerCall::take_loan));
         }
     }
 
-    async fn attempt(&self) -> Option<Permit<'s>> {
-        let record = |refusal| self.queue.state().record_refusal(Instant::now(), refusal, self.client.random());
-        self.decide().await.map_err(record).ok()
+    async fn attempt(&self) -> Result<Permit<'s>, Next> {
+        self.decide().await.map_err(|refusal| {
+            let (gives_up, mut state) = (refusal.is_hang() && !is_job(self.client.wait()), self.queue.state());
+            state.record_refusal(Instant::now(), refusal, self.client.random());
+            // The calls behind it must not hold their workers either.
+            state.next_attempt.take_if(|_| gives_up);
+            if gives_up { Next::GiveUp } else { Next::Wait }
+        })
     }
 
     async fn decide(&self) -> Result<Permit<'s>, Refusal> {
         let Self { client, entry, options, is_queued, .. } = *self;
-        let worker = client
-            .try_take_worker(entry, is_queued)
-            .map_err(|rejected| Refusal { rejected, by: RefusedBy::Reserve })?;
+        let worker = client.try_take_worker(entry, is_queued)?;
         let held = self.inner.and_then(|inner| inner.occupy(entry, worker.as_ref()));
         let permit = match entry.pass_if_unrestricted(options.measured_by) {
             Some(pass) => Permit::passed(entry, pass),
@@ -130,7 +147,7 @@ impl<'s> Waiter<'s, '_> {
         self.client.tally().rejected.one();
         match by {
             RefusedBy::Agent => self.queue.state().rejected += 1,
-            RefusedBy::Reserve => self.client.pool().ledger().count_rejection(self.entry),
+            RefusedBy::Reserve { .. } => self.client.pool().ledger().count_rejection(self.entry),
             RefusedBy::Client => {}
         }
         rejected

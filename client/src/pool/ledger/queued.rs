@@ -13,6 +13,20 @@ use crate::wire::Reason;
 use crate::wire::waiting::WAITING_MAX;
 use crate::wire::workers::SizeSource;
 
+/// A call that does its own waiting.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Attempt {
+    pub(crate) is_job: bool,
+    pub(crate) is_queued: bool,
+}
+
+#[derive(Debug)]
+pub(crate) struct NoRoom {
+    pub(crate) reason: Reason,
+    /// Whether an ordinary call would be rejected, instead of waiting.
+    pub(crate) is_hang: bool,
+}
+
 impl Ledger {
     /// Adds a call if there is room now. Returns `None` if the pool does not track the service.
     pub(in crate::pool) fn try_enter(
@@ -21,15 +35,16 @@ impl Ledger {
         entry: &Arc<ServiceEntry>,
         outer: Option<WorkerId>,
         request: Option<RequestId>,
-        is_queued: bool,
-    ) -> Result<Option<WorkerId>, Reason> {
+        Attempt { is_job, is_queued }: Attempt,
+    ) -> Result<Option<WorkerId>, NoRoom> {
         let Some((id, service)) = self.add_call(now, entry, outer, request) else { return Ok(None) };
         let mut usage = self.usage(service, request, false);
         usage.waiting += self.queued_calls - u32::from(is_queued);
         usage.own_waiting += self.roots[self.shares[service].root].queued_calls - u32::from(is_queued);
-        if self.admit(now, service, usage) != Admission::Allow {
+        let admission = self.admit(now, service, usage, is_job);
+        if admission != Admission::Allow {
             self.leave(now, id, None);
-            return Err(self.full_reason(service));
+            return Err(NoRoom { reason: self.full_reason(service), is_hang: admission == Admission::Reject });
         }
         self.update(id, |call| call.stage = Stage::Admitted);
         Ok(Some(id))

@@ -56,7 +56,8 @@ impl Ledger {
     }
 
     fn decide(&mut self, now: Instant, service: usize, id: WorkerId) -> Admission {
-        let admission = self.admit(now, service, self.usage_beside_queued(service, self.calls[&id].request, true));
+        let usage = self.usage_beside_queued(service, self.calls[&id].request, true);
+        let admission = self.admit(now, service, usage, false);
         match admission {
             Admission::Allow => self.allow_waiting(service, id),
             Admission::Reject => self.reject_waiting(service, id),

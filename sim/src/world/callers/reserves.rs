@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use breaker_client::reserve::scopes::{Place, Scopes, State};
-use breaker_client::reserve::{Admission, Ending, Endpoint, Reserve, Usage, service_of};
+use breaker_client::reserve::{Admission, Ending, Endpoint, Reserve, Role, Usage, service_of};
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout_at};
 
@@ -85,7 +85,7 @@ impl<'a> Reserves<'a> {
 
     fn admit(&self, service: &str) -> Admission {
         let admission =
-            self.update(service, |reserve, of, usage| reserve.admit(&mut of.endpoint, self.start.elapsed(), usage));
+            self.update(service, |reserve, of, usage| reserve.admit(&mut of.endpoint, self.start.elapsed(), usage, Role::Unknown));
         let admission = if self.link.is_reserve_enforced(service) { admission } else { Admission::Allow };
         self.count(service, State::InFlight, (admission == Admission::Allow).into());
         admission

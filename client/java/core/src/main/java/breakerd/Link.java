@@ -178,7 +178,7 @@ final class Link implements Agent, Connection.Listener {
     PoolShare use = worker.share;
     Decision decision = use.tally.decision;
     if (worker.phase == Worker.Phase.REJECTED) {
-      return CompletableFuture.completedFuture(new Refused(rejectForPool(use), Source.RESERVE));
+      return CompletableFuture.completedFuture(new Refused(rejectForPool(use), worker.wouldWait ? Source.PATIENCE : Source.RESERVE));
     } else if (!waiter.service.usesBreaker()) {
       return CompletableFuture.completedFuture(attemptOf(waiter, use, loan, Line.NONE));
     } else if (decision != null && decision.allowsAll() && !use.tally.claimConfirmation(false)) {
@@ -196,7 +196,7 @@ final class Link implements Agent, Connection.Listener {
 
   private Attempt attemptOf(Waiter waiter, PoolShare use, HeldSlot loan, Line answer) {
     if (answer.isPoolWait()) {
-      return new Refused(use.tally.rejectForPool("slow calls hold too many workers, and the rest are reserved"), Source.RESERVE);
+      return new Refused(use.tally.rejectForPool("slow calls hold too many workers, and the rest are reserved"), Source.PATIENCE);
     }
     try {
       Grant grant = waiter.service.usesBreaker() ? grant(use, loan, answer, true) : use.tally.allowUnreported(true, loan);

@@ -7,6 +7,7 @@ import breakerd.internal.pool.PoolSize;
 import breakerd.internal.pool.Reserve;
 import breakerd.internal.pool.Reserve.Admission;
 import breakerd.internal.pool.Reserve.Ending;
+import breakerd.internal.pool.Reserve.Role;
 import breakerd.internal.pool.ServicePool;
 import breakerd.internal.pool.ServicePool.Connections;
 import breakerd.internal.pool.Slots;
@@ -61,6 +62,7 @@ final class Pool {
    * {@code waiter} is rejected where another call would wait.
    */
   Worker enter(PoolShare share, Grant enclosing, boolean mayWait, Waiter waiter, RequestHistory request) {
+    share.reserve.noteCall(Pool::now);
     Worker worker = new Worker(share, enclosing != null || share.isTight() ? Slots.NONE : slots.take(share.id));
     if (worker.slot == Slots.NONE) {
       worker.mayWait = mayWait;
@@ -299,7 +301,7 @@ final class Pool {
     ServicePool connections = share.service.connections;
     Admission pooled = share.hasServicePool() ? connections.admit(share.pooled, now, held(share), others) : Admission.ALLOW;
     boolean needsWorker = pooled == Admission.ALLOW || pooled == Admission.WAIT && !worker.mayWait;
-    Admission admission = needsWorker ? share.reserve.admit(share.endpoint, now, usage) : pooled;
+    Admission admission = needsWorker ? share.reserve.admit(share.endpoint, now, usage, roleOf(worker)) : pooled;
     if (admission == Admission.REJECT && mode == Mode.SHADOW) {
       share.wouldReject.incrementAndGet();
     } else if (admission == Admission.REJECT) {
@@ -310,6 +312,11 @@ final class Pool {
     return Phase.IN_FLIGHT;
   }
 
+  private Role roleOf(Worker worker) {
+    boolean isJob = !size.isKnown() || worker.waiter != null && worker.waiter.service.isJob();
+    return isJob ? Role.JOB : size.isOfServer() ? Role.SERVER : Role.UNKNOWN;
+  }
+
   /** The service's own pool counts calls, because each holds a connection. */
   private Connections held(PoolShare share) {
     Usage calls = usage(share);
@@ -318,6 +325,7 @@ final class Pool {
 
   private Phase defer(Worker worker, long now, long due) {
     if (worker.waiter != null) {
+      worker.wouldWait = true;
       return Phase.REJECTED;
     }
     setTimer(worker.share, now, due);

@@ -149,7 +149,8 @@ final class WaitQueue {
       } else if (!hasLane(waiter)) {
         return false;
       }
-      if (owner.isClosed || waiter.remainingNanos() <= 0 || !owner.places.tryAcquire()) {
+      waiter.meetsPause = latest.isPause();
+      if (owner.isClosed || waiter.givesUp(latest) || waiter.remainingNanos() <= 0 || !owner.places.tryAcquire()) {
         reject(waiter);
         return true;
       }
@@ -215,10 +216,11 @@ final class WaitQueue {
     long now = System.nanoTime();
     if (attempt instanceof Refused refused) {
       latest = refused;
-      if (head.remainingNanos() <= 0) {
+      if (head.remainingNanos() <= 0 || head.givesUp(refused)) {
         expire(head);
       }
-      schedule(() -> poll(current), current.pace.pauseAfter(refused, now));
+      // The calls behind one that gives up must not hold their workers either.
+      schedule(() -> poll(current), head.givesUp(refused) ? 0 : current.pace.pauseAfter(refused, now));
       return;
     }
     Allowed allowed = (Allowed) attempt;
@@ -256,7 +258,7 @@ final class WaitQueue {
     if (!waiter.result.isDone()) {
       switch (latest.source()) {
         case AGENT -> rejected++;
-        case RESERVE -> owner.poolReports.noteRejection(owner.shareOf(waiter));
+        case RESERVE, PATIENCE -> owner.poolReports.noteRejection(owner.shareOf(waiter));
         case CLIENT -> owner.tallies.of(waiter.service).countRejection();
         default -> {}
       }

@@ -2,6 +2,7 @@ package breakerd;
 
 import breakerd.internal.base.Futures;
 import breakerd.internal.call.Ended;
+import breakerd.internal.pool.Reserve;
 import java.time.Duration;
 import java.util.concurrent.CancellationException;
 import java.util.concurrent.CompletableFuture;
@@ -34,6 +35,9 @@ final class Waiter {
 
   /** Whether it continues its request, and so makes its first attempt ahead of the queue. */
   boolean isContinuing;
+
+  /** Whether it has arrived while even calls without a wait have to wait. */
+  boolean meetsPause;
 
   // Null until the call joins a queue.
   Worker worker;
@@ -76,7 +80,11 @@ final class Waiter {
   }
 
   long remainingNanos() {
-    return service.maxWaitNanos - (System.nanoTime() - arrived);
+    return Math.max(service.maxWaitNanos, meetsPause ? Reserve.PATIENCE_MIN : 0) - (System.nanoTime() - arrived);
+  }
+
+  boolean givesUp(Attempt.Refused refused) {
+    return refused.isHang() && !service.isJob();
   }
 
   Grant await() {

@@ -20,6 +20,9 @@ final class Worker {
   /** The call that makes this attempt, or null for a call without a wait. */
   Waiter waiter;
 
+  /** Whether that attempt was refused where an ordinary call would wait. */
+  boolean wouldWait;
+
   /** The scope under which it is counted, even after that has ended. Null if it counts as a request of its own. */
   RequestHistory request;
 

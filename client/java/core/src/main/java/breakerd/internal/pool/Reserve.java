@@ -1,25 +1,28 @@
 package breakerd.internal.pool;
 
 import breakerd.internal.base.Line;
+import java.util.function.LongSupplier;
 
 /**
  * What one pool knows about one service: a port of client/src/reserve.rs, which specifies the rule and explains
  * the fields and constants. Its owner provides the lock, and the time in nanoseconds since any fixed moment in the past.
  */
 public final class Reserve {
+  public static final long PATIENCE_MIN = 3_000_000_000L;
   static final long PROMPT_FOR = 60_000_000_000L;
   static final long SILENCE_MAX = 10_000_000_000L;
   static final long NEVER = -1;
 
   private static final double USUALLY = 1.0 / 3;
-  private static final long PATIENCE_MIN = 750_000_000;
-  private static final int PATIENCE_FACTOR = 4;
+  private static final int ANSWER_WEIGHT = 2;
+  private static final long LATE_MIN = 750_000_000;
+  private static final int LATE_FACTOR = 4;
   private static final long SLOW_MIN = 100_000_000;
   private static final int SLOW_FACTOR = 3;
   private static final long SAMPLE_EVERY = 100_000_000;
   private static final int SAMPLES_MAX = 3_000;
   private static final int FIRST_SAMPLES = 20;
-  private static final long LEARNING_PAUSE = 10_000_000_000L;
+  private static final long HANG_LINGERS = 10_000_000_000L;
   private static final long AGENT_WAIT = 250_000_000;
   private static final double MILLION = 1e6;
 
@@ -33,6 +36,9 @@ public final class Reserve {
   // When the latest of the first samples ended. Calls that began earlier count too.
   private long firstUntil;
   private long agentDue = NEVER;
+  private volatile long firstCallAt = NEVER;
+  private boolean hasFilledAtOnce;
+  private long hangUntil;
   private boolean hasHung;
   // Until when a slow fan-out in scopes may exceed the share.
   private long fanOutUntil;
@@ -44,6 +50,9 @@ public final class Reserve {
 
   /** What happens to a call that asks for a worker. */
   public enum Admission { ALLOW, WAIT, REJECT }
+
+  /** What is known of the program that makes a call. */
+  public enum Role { SERVER, JOB, UNKNOWN }
 
   /** Whether the service has answered a call that has ended. */
   public enum Ending { ANSWER, ERROR }
@@ -110,9 +119,9 @@ public final class Reserve {
     }
   }
 
-  private record Shortage(long since, long lastSent) {
-    long probeDue(long patience) {
-      return lastSent + Math.max(lastSent - since, patience * 2);
+  private record Shortage(long since, long lastSent, boolean isFelt) {
+    long probeDue(long late) {
+      return lastSent + Math.max(lastSent - since, late * 2);
     }
   }
 
@@ -147,7 +156,15 @@ public final class Reserve {
     agentDue = 0;
   }
 
+  /** Notes a call, which the rule may not need to decide. Needs no lock. */
+  public void noteCall(LongSupplier now) {
+    if (firstCallAt == NEVER) {
+      firstCallAt = now.getAsLong();
+    }
+  }
+
   public boolean awaitsAgent(long now, Usage usage) {
+    followStart(now, usage);
     if (samples > 0 || usage.hasRoom() || usage.hasCall()) {
       return false;
     }
@@ -158,7 +175,8 @@ public final class Reserve {
     return now < waitUntil;
   }
 
-  public Admission admit(Endpoint endpoint, long now, Usage others) {
+  public Admission admit(Endpoint endpoint, long now, Usage others, Role role) {
+    followStart(now, others);
     // Its request holds a worker already.
     if (others.hasCall()) {
       return Admission.ALLOW;
@@ -166,7 +184,7 @@ public final class Reserve {
     followQueue(endpoint, now, others);
     Usage usage = others.withoutBackground();
     // A reserve would only slow down a batch job or a crowd.
-    if (passesInCrowd(endpoint, now, usage) || mayFill()) {
+    if (passesInCrowd(endpoint, now, usage) || mayFill(now, role == Role.UNKNOWN && usage.isScoped() ? Role.SERVER : role)) {
       return Admission.ALLOW;
     }
     // Parallel calls that are slow but answered do not hang, so the wait begins again.
@@ -186,20 +204,40 @@ public final class Reserve {
       waitUntil = endpoint.answerDue;
       return Admission.WAIT;
     }
-    // A pause costs no call.
+    // A pause costs no call. If slow answers have ended it, the next calls get their time too.
     Shortage shared = beginShortage(endpoint, now, usage);
-    long deadline = Math.min(endpoint.shortage.since, shared.since) + patience();
+    long since = Math.min(endpoint.shortage.since, shared.since);
+    long waitEnds = since + waitAt(now);
+    long deadline = now < hangUntil ? waitEnds : Math.max(waitEnds, Math.min(endpoint.answeredAt, waitEnds) + slow());
     if (now < deadline) {
       waitUntil = now < queue.settlesAt ? Math.min(queue.settlesAt, deadline) : deadline;
       return Admission.WAIT;
     }
-    // A probe notices a recovery while the earlier calls are stuck.
-    endpoint.isExtended = false;
-    if (share.strict.hasExtendedRoom() && now >= Math.max(endpoint.shortage.probeDue(patience()), shared.probeDue(patience()))) {
+    // A probe notices a recovery while the earlier calls are stuck. The calls that have waited must not all become one.
+    endpoint.isExtended &= isWithin(endpoint.promptAt, slow(), now);
+    long probeDue = Math.max(since + patience() + late(), Math.max(endpoint.shortage.probeDue(late()), shared.probeDue(late())));
+    if (share.strict.hasExtendedRoom() && now >= probeDue) {
       return Admission.ALLOW;
     }
-    nextSampleAt = now + LEARNING_PAUSE;
+    nextSampleAt = now + HANG_LINGERS;
     endpoint.isRejected = true;
+    return reject(now);
+  }
+
+  /** Returns how long calls wait for room. The patience is spent once in a hang. */
+  long waitAt(long now) {
+    return now < hangUntil ? slow() : patience();
+  }
+
+  /** Returns the new start of a wait, or {@code NEVER} if this answer in time ends it. It was one of {@code held} calls. */
+  long afterAnswer(long since, long now, long took, int held) {
+    long moved = Math.max(since, now - waitAt(now) * 2) + took * ANSWER_WEIGHT / held;
+    return moved < now ? moved : NEVER;
+  }
+
+  /** Records that such a wait has ended without room. */
+  Admission reject(long now) {
+    hangUntil = now + HANG_LINGERS;
     return Admission.REJECT;
   }
 
@@ -215,10 +253,10 @@ public final class Reserve {
 
   public void recordSent(Endpoint endpoint, long now) {
     if (shortage != null) {
-      shortage = new Shortage(shortage.since, now);
+      shortage = new Shortage(shortage.since, now, shortage.isFelt);
     }
     if (endpoint.shortage != null) {
-      endpoint.shortage = new Shortage(endpoint.shortage.since, now);
+      endpoint.shortage = new Shortage(endpoint.shortage.since, now, endpoint.shortage.isFelt);
     }
   }
 
@@ -228,7 +266,7 @@ public final class Reserve {
     boolean isShort = shortage != null || !asConnections(endpoint, now, usage).hasRoom();
     boolean isCrowded = endpoint.hasCrowd() || queue != null && queue.peak > 0;
     boolean fillsPool = !isCrowded && (usage.mayHoldConnections() ? !usage.hasRoom() : isShort);
-    boolean isFirst = isAnswer && samples < FIRST_SAMPLES && nextSampleAt <= now + SAMPLE_EVERY;
+    boolean isFirst = isAnswer && (samples == 0 || samples < FIRST_SAMPLES && !hasRejected(now));
     if (isFirst) {
       firstUntil = now;
     }
@@ -238,7 +276,9 @@ public final class Reserve {
     long slow = slow();
     endpoint.recent = (endpoint.recent * 7 + Math.min(took, slow * 4)) / 8;
     hasHung = !isAnswer && took > slow;
-    boolean isSlow = hasHung || endpoint.recent > slow;
+    // A service that usually fills the pool is in a rush, and may answer more slowly than at its start.
+    boolean isExcused = isAnswer && usualShortage > USUALLY && took <= patience();
+    boolean isSlow = !isExcused && (hasHung || endpoint.recent > slow);
     if (isAnswer && now >= nextSampleAt && !(isSlow && isShort)) {
       learn(now, Math.min(took, slow), fillsPool);
     }
@@ -254,9 +294,9 @@ public final class Reserve {
       endShortage(endpoint);
       endpoint.endCrowds();
     }
-    if (!isSlow && took <= slow) {
+    if (isExcused || !isSlow && took <= slow) {
       endpoint.isExtended = isNeeded;
-      endShortage(endpoint);
+      shortenShortage(endpoint, now, took, usage.endpoint() + 1);
       endpoint.isRejected = false;
       earlierPromptAt = siblingPromptAt(endpoint);
       latestPromptAt = now;
@@ -267,8 +307,20 @@ public final class Reserve {
     }
   }
 
-  private boolean mayFill() {
-    return !hasHung && (samples == 0 || usualShortage > USUALLY);
+  private boolean mayFill(long now, Role role) {
+    boolean isNew = samples == 0 && (role == Role.JOB || hasFilledAtOnce && now < firstCallAt + patience());
+    return role != Role.SERVER && !hasHung && (isNew || usualShortage > USUALLY);
+  }
+
+  private void followStart(long now, Usage usage) {
+    if (firstCallAt == NEVER) {
+      firstCallAt = now;
+    }
+    hasFilledAtOnce |= now < firstCallAt + AGENT_WAIT && !usage.hasRoom();
+  }
+
+  private boolean hasRejected(long now) {
+    return nextSampleAt > now + SAMPLE_EVERY;
   }
 
   long slow() {
@@ -288,19 +340,19 @@ public final class Reserve {
    * unless its calls are a fan-out, which ends by itself.
    */
   private boolean passesInCrowd(Endpoint endpoint, long now, Usage usage) {
-    // After its wait, only shadow mode lets calls add up.
-    boolean begins = usage.isCrowded() && (endpoint.shortage == null || now < endpoint.shortage.since + patience());
+    // Calls add up during any long wait, so a crowd must show early.
+    boolean begins = usage.isCrowded() && (endpoint.shortage == null || now < endpoint.shortage.since + late());
     Crowd crowd = endpoint.isRejected ? null : endpoint.joinCrowd(usage, begins);
     if (crowd == null) {
       return false;
     }
     long since = Math.min(shortage == null ? now : shortage.since, endpoint.shortage == null ? now : endpoint.shortage.since);
     crowd.isOvertaken |= siblingPromptAt(endpoint) > since + slow();
-    crowd.isFanOut |= !usage.isScoped() && queue.hasSettled(now, usage, patience());
+    crowd.isFanOut |= !usage.isScoped() && queue.hasSettled(now, usage, late());
 
     // The first answers may belong to calls from before a lock, and long ones may be queueing for connections.
     boolean isAnswering = keepsUp(endpoint, now) && endpoint.answeredAt > queue.since + slow();
-    boolean areSiblingsStuck = now >= since + patience() && usage.own() > usage.endpoint();
+    boolean areSiblingsStuck = now >= since + late() && usage.own() > usage.endpoint();
     boolean hasHealthySibling = crowd.isOvertaken || hasSibling(endpoint, now) && !areSiblingsStuck;
     return isAnswering || !hasHung && (crowd.isFanOut || !hasHealthySibling);
   }
@@ -319,9 +371,9 @@ public final class Reserve {
     return usage.endpoint() == 0 && now < fanOutUntil;
   }
 
-  /** Returns whether the name's latest answer is fresh, and took at most two waits. */
+  /** Returns whether the name's latest answer is fresh, and took at most twice as long as a late call. */
   private boolean keepsUp(Endpoint endpoint, long now) {
-    return now < endpoint.answeringUntil && endpoint.answeringUntil <= endpoint.answeredAt + patience() * 2;
+    return now < endpoint.answeringUntil && endpoint.answeringUntil <= endpoint.answeredAt + late() * 2;
   }
 
   /** Returns the use that counts against a name. */
@@ -346,16 +398,27 @@ public final class Reserve {
 
   /** Returns the service's shortage if no sibling has room either, and otherwise that of the name. */
   private Shortage beginShortage(Endpoint endpoint, long now, Usage usage) {
-    if (endpoint.shortage == null) {
-      endpoint.shortage = new Shortage(now, now);
+    Shortage own = endpoint.shortage;
+    if (own == null || !own.isFelt) {
+      boolean continues = own != null && isWithin(endpoint.promptAt, slow(), now);
+      endpoint.shortage = continues ? new Shortage(own.since, own.lastSent, true) : new Shortage(now, now, true);
     }
     if (endpoint.asSuspect(now, usage).hasRoom()) {
       return endpoint.shortage;
     }
     if (shortage == null) {
-      shortage = new Shortage(now, now);
+      shortage = new Shortage(now, now, true);
     }
     return shortage;
+  }
+
+  private void shortenShortage(Endpoint endpoint, long now, long took, int held) {
+    Shortage own = endpoint.shortage;
+    long since = own != null && own.isFelt ? afterAnswer(own.since, now, took, held) : NEVER;
+    endShortage(endpoint);
+    if (since != NEVER) {
+      endpoint.shortage = new Shortage(since, own.lastSent, false);
+    }
   }
 
   private void endShortage(Endpoint endpoint) {
@@ -378,8 +441,12 @@ public final class Reserve {
     return latestPromptAt == endpoint.promptAt ? earlierPromptAt : latestPromptAt;
   }
 
+  private long late() {
+    return Math.max(usual * LATE_FACTOR, LATE_MIN);
+  }
+
   long patience() {
-    return Math.max(usual * PATIENCE_FACTOR, PATIENCE_MIN);
+    return Math.max(late(), PATIENCE_MIN);
   }
 
   private void learn(long now, long took, boolean isShort) {

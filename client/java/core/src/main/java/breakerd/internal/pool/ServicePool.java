@@ -55,18 +55,18 @@ public final class ServicePool {
     if (name.overtakenAt == NEVER && sibling >= since + reserve.slow()) {
       name.overtakenAt = sibling;
     }
-    long patience = reserve.patience();
-    if (now < since + patience) {
-      waitUntil = since + patience;
+    waitUntil = since + reserve.waitAt(now);
+    if (now < waitUntil) {
       return Admission.WAIT;
     }
     waitUntil = Math.max(since, sibling) + Reserve.SILENCE_MAX;
     if (now >= waitUntil) {
       return Admission.ALLOW;
     }
+    long patience = reserve.patience();
     boolean isStuck = name.overtakenAt != NEVER && sibling >= name.overtakenAt + patience && now < sibling + patience;
     boolean hasWorker = usage.hasCall() || usage.withMore(usage.ownWaiting()).hasRoom();
-    return isStuck || !hasWorker ? Admission.REJECT : Admission.WAIT;
+    return isStuck || !hasWorker ? reserve.reject(now) : Admission.WAIT;
   }
 
   /** Returns the latest time at which a call that has just been told to wait asks again. */
@@ -79,7 +79,8 @@ public final class ServicePool {
       earlierAnswer = siblingAnswer(name);
       latestAnswer = now;
       name.answeredAt = now;
-      name.endWait();
+      name.overtakenAt = NEVER;
+      name.waitsSince = name.isBeyondShare() ? reserve.afterAnswer(name.waitsSince, now, took, size) : NEVER;
     }
   }
 

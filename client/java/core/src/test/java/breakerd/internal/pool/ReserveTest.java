@@ -12,6 +12,7 @@ import com.fasterxml.jackson.databind.ObjectMapper;
 import java.io.File;
 import java.io.IOException;
 import java.util.HashMap;
+import java.util.Locale;
 import java.util.Map;
 import org.junit.jupiter.params.ParameterizedTest;
 import org.junit.jupiter.params.provider.MethodSource;
@@ -57,7 +58,8 @@ class ReserveTest {
     int calls = step.path("calls").asInt();
     switch (step.get("op").asText()) {
       case "admit" -> {
-        return describe(reserve.admit(endpoint, now, usage), reserve.waitUntil());
+        Reserve.Role role = Reserve.Role.valueOf(step.path("role").asText("unknown").toUpperCase(Locale.ROOT));
+        return describe(reserve.admit(endpoint, now, usage, role), reserve.waitUntil());
       }
       case "await" -> {
         return describe(reserve.awaitsAgent(now, usage) ? Admission.WAIT : Admission.ALLOW, reserve.waitUntil());
