@@ -23,7 +23,7 @@ func (c *Client) WithWait(wait time.Duration) *Client {
 // Calls wait in the order of their arrival. Calls with a wait of over 3 s are jobs, which have a separate queue. A
 // waiting call counts as one of [Options.Workers], and at most 100,000 calls of a client can wait. The latency and the
 // policy's timeout start after the wait. If the agent becomes unavailable, the waiting calls are released gradually.
-// [Client.Close] rejects them.
+// [Client.Close] rejects them. A wait of up to 3 s lasts through a pause of the service, but ends at once in a longer hang.
 //
 // If a call's context ends while it waits, the call returns the context's error and is not counted. A waiting call is
 // no longer sent once its deadline is too near for the service to answer. If it is sent after a wait and then misses

@@ -154,7 +154,8 @@ impl Client {
     /// deadline, early enough for the call to complete. Beyond 100,000 waiting calls, further ones are rejected at
     /// once. Waiting calls are also rejected if the background task stops.
     ///
-    /// An enclosing guard of another service counts the wait as its own call's latency.
+    /// A wait of up to 3 s lasts through a pause of the service, but ends at once in a longer hang. An enclosing guard of
+    /// another service counts the wait as its own call's latency.
     #[must_use]
     pub fn with_wait(self, wait: Duration) -> Self {
         Self { wait_us: micros(wait.min(WAIT_MAX)), ..self }

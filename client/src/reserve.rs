@@ -243,8 +243,8 @@ impl Reserve {
             return Admission::WaitUntil(if is_settling { queue.settles_at.min(deadline) } else { deadline });
         }
         // A probe notices a recovery while the earlier calls are stuck. The calls that have waited must not all become one.
-        let is_due = now >= since + self.patience() + self.late()
-            && shortages.iter().all(|of| now >= of.probe_due(self.late()));
+        let is_due =
+            now >= since + self.patience() + self.late() && shortages.iter().all(|of| now >= of.probe_due(self.late()));
         endpoint.is_extended &= self.has_just_answered(endpoint, now);
         if strict.has_extended_room() && is_due {
             return Admission::Allow;

@@ -36,8 +36,8 @@ use queue::Delay;
 pub use queue::{Growth, QUEUE_MIN, RUN as QUEUE_RUN};
 use relapse::PastHang;
 pub use throttling::SHARE_MIN as THROTTLED_MIN;
-pub(crate) use waiting::HARMLESS;
 use throttling::Throttling;
+pub(crate) use waiting::HARMLESS;
 use waiting::Waiting;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -14,7 +14,8 @@ export interface WaitOptions {
    * Calls wait in the order of their arrival. Calls with a wait of over 3 s are jobs, which have a separate queue. A
    * waiting call counts as one of the `workers`, and keeps the process alive. At most 100,000 calls of a client can
    * wait. The latency and the policy's timeout start after the wait. If the agent becomes unavailable, the waiting
-   * calls are released gradually. `Client.close` rejects them.
+   * calls are released gradually. `Client.close` rejects them. A wait of up to 3 s lasts through a pause of the service,
+   * but ends at once in a longer hang.
    *
    * If a call's `signal` is aborted during the wait, the call ends and is not counted. If the call is sent after a wait
    * and its `signal` then times out, it counts as abandoned.

@@ -116,7 +116,7 @@ class Client:
     usual rejection or fallback when its wait expires, or at once if 100,000 calls are already waiting. A call's latency and
     the policy's timeout start after the wait. A cancellation, an interrupt or Celery's soft time limit ends the wait, and no
     outcome is reported. `close` rejects the calls that are using their `wait`. An enclosing guard of another service counts
-    the wait as latency.
+    the wait as latency. A wait of up to 3 s lasts through a pause of the service, but ends at once in a longer hang.
 
     Threads, monkey-patched greenlets, and the tasks of asyncio and Trio can wait. A task needs a guard of an `async def`,
     `acquire_async` or an asynchronous adapter (httpx, aiohttp or `grpc.aio`): a synchronous call in an event loop does not

@@ -41,7 +41,9 @@ pub(crate) struct Refusal {
 pub(crate) enum RefusedBy {
     Agent,
     /// In a hang, it rejects ordinary calls. Before that, it makes them wait.
-    Reserve { is_hang: bool },
+    Reserve {
+        is_hang: bool,
+    },
     /// This client, because the agent has not answered.
     Client,
 }
@@ -72,7 +74,8 @@ impl QueueState {
     /// Schedules the next attempt. `random` is uniform over `u32`.
     pub(crate) fn record_refusal(&mut self, now: Instant, refusal: Refusal, random: u32) {
         self.moved_at.take_if(|_| self.calls == 0);
-        self.unguarded.take_if(|_| !matches!(refusal.by, RefusedBy::Reserve { .. }) && !refusal.rejected.is_saturated());
+        self.unguarded
+            .take_if(|_| !matches!(refusal.by, RefusedBy::Reserve { .. }) && !refusal.rejected.is_saturated());
         let pause = ((now - *self.moved_at.get_or_insert(now)) / 4).min(PAUSE_MAX);
         let pause = pause.mul_f64(0.75 + 0.25 * f64::from(random) / f64::from(u32::MAX));
         let hint = refusal.rejected.retry_after().filter(|hint| !hint.is_zero());

@@ -19,7 +19,9 @@ use crate::fast_path::entry::ServiceEntry;
 use crate::fast_path::stripes::Sums;
 use crate::request::RequestId;
 use crate::reserve::scopes::{Level, Place, Scopes, State};
-use crate::reserve::{Admission, Connections, Ending, Endpoint, PooledName, Reserve, Role, ServicePool, Usage, service_of};
+use crate::reserve::{
+    Admission, Connections, Ending, Endpoint, PooledName, Reserve, Role, ServicePool, Usage, service_of,
+};
 use crate::wire::Reason;
 use crate::wire::workers::{Limits, PoolDetails, PoolReport, ReserveMode, SizeSource};
 

@@ -1,5 +1,7 @@
 //! The rule, with injected time.
 
+mod server;
+
 use std::collections::BTreeMap;
 
 use serde_json::{Value, json};

@@ -6,6 +6,7 @@ use breaker_tests::harness::{Agent, policy, wait_for};
 use rustix::process::Signal;
 
 use super::application::{Application, Language, start};
+use super::workers;
 
 pub(crate) fn results(application: &mut Application, calls: usize) -> String {
     let is_complete = |results: &String| results != "-" && results.split(' ').count() == calls;
@@ -81,6 +82,37 @@ pub(crate) fn calls_wait_for_a_worker_and_for_a_slot(language: Language) {
         assert_eq!(application.status(&agent, service).rejected, 0);
     }
     assert_eq!(application.times_logged("waiting calls hold"), 1, "{}", application.log());
+}
+
+pub(crate) fn a_short_wait_lasts_through_a_pause(language: Language) {
+    let (_agent, mut application) = workers::start(language, &policy(""), "8", &["pay"]);
+    assert_eq!(application.ask("burst pay 6"), "6");
+    let began = Instant::now();
+    application.ask("queue pay 1 100");
+    assert_eq!(results(&mut application, 1), "pool_full");
+    assert!(began.elapsed() >= Duration::from_millis(2_900), "{:?}", began.elapsed());
+}
+
+pub(crate) fn a_short_wait_holds_no_worker_in_a_hang(language: Language) {
+    let (agent, mut application) = workers::start(language, &policy(""), "8", &["pay"]);
+    workers::assert_hang_stops_at_the_share(&mut application);
+    application.ask("queue pay 3 3000");
+    assert_eq!(results(&mut application, 3), "pool_full pool_full pool_full");
+    assert_eq!(application.times_logged("waiting calls hold"), 0, "{}", application.log());
+    wait_for("the count", || (application.status(&agent, "pay").rejected == 6).then_some(()));
+}
+
+pub(crate) fn a_short_wait_ends_after_a_trip_by_timeouts(language: Language) {
+    let (_agent, mut application) = start(language, "recovery_mode: fixed, recovery_timeout: 20m");
+    application.flush();
+    application.ask("call pay timeout 10");
+    application.until_state("pay", "open");
+    let mut calls = 0;
+    wait_for("the hang to outlast a pause", || {
+        application.ask("queue pay 1 3000");
+        calls += 1;
+        results(&mut application, calls).ends_with("pool_full").then_some(())
+    });
 }
 
 pub(crate) fn a_job_leaves_the_last_slot_to_another_process(language: Language) {

@@ -31,7 +31,12 @@ fn start_with(language: Language, agent: Agent, workers: &str, services: &[&str]
 /// Reports a service's usual latency, as an earlier process with this many workers would.
 /// Calls then wait four times as long for a worker.
 pub(crate) fn teach_latency(agent: &Agent, workers: u32, service: &str, latency: Duration) {
-    let report = format!("pool\t{service}\t{workers}\toption\t0\t0\t0\t0\t0\t3000\t{}\t0", latency.as_micros());
+    teach(agent, workers, service, latency, 0);
+}
+
+fn teach(agent: &Agent, workers: u32, service: &str, latency: Duration, shortage_ppm: u32) {
+    let latency_us = latency.as_micros();
+    let report = format!("pool\t{service}\t{workers}\toption\t0\t0\t0\t0\t0\t3000\t{latency_us}\t{shortage_ppm}");
     let mut stream = UnixStream::connect(agent.socket()).unwrap();
     stream.write_all(b"BRKD\x02\x80\x02\x80").unwrap();
     stream.read_exact(&mut [0; 8]).unwrap();
@@ -222,12 +227,20 @@ pub(crate) fn without_a_size_calls_are_rejected_in_a_hang(language: Language) {
     assert_eq!(second.status(&agent, "pay").rejected, rejected);
 }
 
-pub(crate) fn a_batch_that_usually_fills_the_pool_loses_nothing(language: Language) {
-    let (_agent, mut application) = start(language, &policy(""), "8", &[]);
-    assert_eq!(application.ask("burst import 7"), "7", "it has not answered yet");
-    assert_eq!(application.ask("call import ok 30"), "ok");
-    application.ask("release");
+pub(crate) fn a_batch_may_fill_the_pool_but_request_scopes_may_not(language: Language) {
+    let agent = Agent::alone(&policy(""));
+    teach(&agent, 8, "import", Duration::from_millis(10), 1_000_000);
+    let (_agent, mut application) = start_with(language, agent, "8", &["import"]);
     assert_eq!(application.ask("burst import 8"), "8");
+    application.ask("release");
+    application.ask("call import ok 3");
+    assert_eq!(application.ask("requests import 8 1 0 scoped"), "6");
+}
+
+pub(crate) fn request_scopes_have_their_reserve_before_the_first_answer(language: Language) {
+    let (_agent, mut application) = start(language, &policy(""), "8", &[]);
+    assert_eq!(application.ask("requests pay 8 1 0 scoped"), "6");
+    assert_eq!(application.call("stock", "ok"), "ok");
 }
 
 pub(crate) fn limits_and_modes_outlast_a_frozen_agent(language: Language) {

@@ -211,7 +211,7 @@ const ENDS_BELOW: Rate = Rate::percent(15);
 
 /// From this failure rate on, the rate is not tolerated, and only steady successes prevent a trip.
 const USELESS: Rate = Rate::percent(90);
-pub(super) const USELESS_IF_SLOW: Rate = Rate::percent(75);
+const USELESS_IF_SLOW: Rate = Rate::percent(75);
 
 /// The failure rate that is assumed after mixed probes, until it is known.
 const EXPECTED: Rate = Rate::percent(80);

@@ -1,41 +1,37 @@
-//! Quick errors do not trip a service that keeps serving other calls.
+//! Failures do not trip a service that keeps serving other calls.
 //!
-//! Rejecting a call that would fail quickly frees no worker, and loses the calls that would succeed. So while the
-//! [successes continue](super::traffic), the default thresholds start [degraded mode](super::degraded) instead of a
-//! trip. Slow failures still trip, unless they are so slow that they may be outdated. So does a run of refused
-//! connections, which concern every operation, unless the service has already been seen to work in part.
+//! A trip would lose the calls that succeed, and the reserve already keeps slow failures from taking all workers. So while
+//! the [successes continue](super::traffic), the default thresholds start [degraded mode](super::degraded) instead of a
+//! trip. A run of refused connections still trips, because it concerns every operation, unless the service has already
+//! been seen to work in part.
 //!
-//! A timeout of 5 s or more counts as a quick error if it is within three times the usual latency. Longer ones trip
-//! from a rate of 75 %, or once successes stop for 1 s.
-//!
-//! Once probes have shown that the service works in part, slow failures are tolerated too, up to 75 % of the calls. The
-//! failures of an instance behind a proxy are not tolerated while its siblings are healthy, because those can take its
+//! The failures of an instance behind a proxy are not tolerated while its siblings are healthy, because those can take its
 //! calls. Conditions that a policy adds always apply.
 
 use std::time::Duration;
 
 use super::Breaker;
-use super::degraded::USELESS_IF_SLOW;
 use super::state::StateKind;
-use super::traffic::{SILENCE, SILENCE_MAX, Severity, Traffic};
-use crate::calls::answer_times::STALE;
+use super::traffic::{SILENCE, SILENCE_MAX, Traffic};
 use crate::calls::counts::Sample;
 use crate::reason::{Deferral, Reason};
 use crate::time::MonoTime;
 
 /// A period in which failures would have tripped this breaker or the cluster.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct PartialFailure {
     since: MonoTime,
     latest: MonoTime,
     /// Whether probes or the first calls of a ramp have failed too.
     is_without_load: bool,
+    /// Whether a call that began in this period has succeeded.
+    has_served_later: bool,
 }
 
 impl Breaker {
     /// Whether this host's failures are no reason for a trip.
     pub fn tolerates_failures(&self, now: MonoTime) -> bool {
-        self.is_served(now) && !self.traffic.fails_severely() || self.blames_children(now)
+        self.is_served(now) && !self.traffic.is_refused() || self.blames_children(now)
     }
 
     /// Whether failures are tolerated, and calls have still succeeded since the trip was withheld.
@@ -54,7 +50,7 @@ impl Breaker {
         if !self.is_served(now) {
             return;
         }
-        let partial = self.partial(now).unwrap_or(PartialFailure { since: now, latest: now, is_without_load: false });
+        let partial = self.partial(now).unwrap_or(PartialFailure { since: now, ..PartialFailure::default() });
         self.partial = Some(PartialFailure { latest: now, ..partial });
         if self.failures.are_direct() {
             self.degrade(now);
@@ -65,26 +61,20 @@ impl Breaker {
     pub(super) fn outweighs(&self, now: MonoTime, reason: &Reason) -> bool {
         match reason {
             Reason::ConsecutiveFailures { .. } | Reason::Unusual { .. } => self.tolerates_failures(now),
-            _ => {
-                self.is_served(now) && (!self.failures.are_slow() || self.may_be_outdated(reason))
-                    || self.blames_children(now)
-            }
+            _ => self.is_served(now) || self.blames_children(now),
         }
-    }
-
-    /// Whether a failure rate consists of long timeouts, and would be tolerated after a trip. The cause of such
-    /// timeouts may already have passed.
-    fn may_be_outdated(&self, reason: &Reason) -> bool {
-        let is_useful =
-            matches!(*reason, Reason::Rate { part, total, .. } if !USELESS_IF_SLOW.is_reached_by(part, total));
-        self.switches.overtaken && is_useful && self.failures.timeout() >= Some(STALE)
     }
 
     /// Why a trip that was withheld is now due, if one was.
     pub(super) fn end_of_tolerance(&self, now: MonoTime) -> Option<Deferral> {
         self.partial(now)?;
-        let is_severe = self.traffic.fails_severely() || self.failures.are_slow();
+        let is_severe = self.traffic.is_refused() || self.failures.are_slow();
         self.traffic.silence(now).or(is_severe.then_some(Deferral::Severity))
+    }
+
+    /// Whether calls have just been served beside the failures. Unlike [`Breaker::works_in_part`], this outlasts a trip.
+    pub(super) fn has_served_others(&self, now: MonoTime) -> bool {
+        self.partial(now).is_some_and(|partial| partial.has_served_later)
     }
 
     /// Whether quick failures say nothing about the load that a ramp allows.
@@ -108,19 +98,26 @@ impl Breaker {
     }
 
     pub(super) fn note_failure_without_load(&mut self, now: MonoTime) {
-        self.partial = Some(PartialFailure { since: self.tripped_at(), latest: now, is_without_load: true });
+        self.partial = Some(PartialFailure {
+            since: self.tripped_at(),
+            latest: now,
+            is_without_load: true,
+            has_served_later: true,
+        });
     }
 
     /// Records a call that is not a probe.
     #[inline]
     pub(super) fn note_call(&mut self, now: MonoTime, sample: Sample) {
-        self.traffic.record_call(now, sample.duration().unwrap_or_default());
+        let took = sample.duration().unwrap_or_default();
+        self.traffic.record_call(now, took);
         if sample.is_failure() {
-            let is_slow = self.is_slow(sample);
-            let is_severe = is_slow || sample.is_unconnected() && !self.has_outlasted_trip(now);
-            self.traffic.record_failure(now, if is_severe { Severity::Severe } else { Severity::Mild });
-            self.failures.record(sample, is_slow);
+            self.traffic.record_failure(now, took, sample.is_unconnected() && !self.has_outlasted_trip(now));
+            self.failures.record(sample, self.is_slow(sample));
         } else {
+            if let Some(partial) = &mut self.partial {
+                partial.has_served_later |= now.before(took.max(IN_FLIGHT)) >= partial.since;
+            }
             self.traffic.record_successes(now, sample.calls());
         }
         if sample.lineage[0] != 0 {

@@ -44,7 +44,8 @@ impl Breaker {
 
     /// Whether its latest failure kept a caller waiting, and the trouble has lasted longer than a harmless pause.
     pub fn has_hung(&self, now: MonoTime) -> bool {
-        self.failures.is_latest_slow() && now.since(self.tripped_at()) + self.failures.timeout().unwrap_or_default() >= HARMLESS
+        self.failures.is_latest_slow()
+            && now.since(self.tripped_at()) + self.failures.timeout().unwrap_or_default() >= HARMLESS
     }
 
     /// When the state next allows a call, if that is known. The short Open phase of a cluster trip can end before a

@@ -1,7 +1,8 @@
 //! The wait that a service asks for with `Retry-After`.
 //!
 //! One such answer may concern a single user or route, so it causes no rejection by itself. It sets the wait of a
-//! breaker that trips anyway, and delays the probes of a cluster trip.
+//! breaker that trips anyway, and delays the probes of a cluster trip. It is ignored if other calls have just been served
+//! beside such answers.
 //!
 //! In a cluster trip, a host that has not got the header holds back its probes only if a quorum of the callers has.
 
@@ -22,7 +23,8 @@ impl Breaker {
     #[inline]
     pub fn note_retry_after(&mut self, now: MonoTime, call: &Call, rng: &mut dyn Rng) {
         if matches!(call.outcome, Outcome::Failure | Outcome::Timeout | Outcome::Throttled) {
-            let wait = call.retry_after.filter(|_| self.policy.recovery == Recovery::Adaptive);
+            let wait =
+                call.retry_after.filter(|_| self.policy.recovery == Recovery::Adaptive && !self.has_served_others(now));
             let wait = wait.map(|wait| wait.min(self.policy.recovery_timeout)).filter(|wait| *wait >= WAIT_MIN);
             self.retry_at = wait.map(|wait| now + (wait * 9 / 10 + with_equal_jitter(wait / 5, rng)));
         } else if call.outcome == Outcome::Success && self.retry_at.is_some() && !self.is_waiting() {

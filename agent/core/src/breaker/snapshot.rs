@@ -103,6 +103,8 @@ impl Breaker {
         self.backoff.restore(now, kept.trips, kept.state == SnapshotState::Closed);
         if kept.state == SnapshotState::Closed {
             kept.window.samples().for_each(|sample| self.window.record(now, sample));
+            let successes = kept.window.total - kept.window.failed;
+            self.traffic.restore(now, successes.try_into().unwrap_or(u32::MAX), kept.window.failed > kept.row);
             (self.streak.failures, self.streak.latest) = (kept.row, now);
         } else {
             self.tripped_at = Some(now);

@@ -3,7 +3,8 @@
 //! A share of failures cannot tell a dead service from one with a broken route, because retries raise it at will. The
 //! time without a success can.
 //!
-//! Successes are steady after three seconds, until a pause of ten.
+//! Successes are steady after three seconds, after twenty of them, or once one follows a failure. A pause of ten seconds
+//! ends that.
 
 use std::time::Duration;
 
@@ -15,7 +16,7 @@ use crate::time::MonoTime;
 pub(super) struct Traffic {
     called_at: MonoTime,
     pub(super) succeeded_at: MonoTime,
-    /// The first failure since the latest success.
+    /// When the first failure since the latest success began, or the time of that success if it is later.
     failing_since: Option<MonoTime>,
     /// The first and the latest of the failures since they last paused for [`BURST_PAUSE`].
     burst: [MonoTime; 2],
@@ -24,19 +25,13 @@ pub(super) struct Traffic {
     periods: u8,
     period_began: MonoTime,
     period_successes: u32,
+    successes: u32,
     /// The recent mean time between two successes, in microseconds.
     interval_us: u32,
-    /// A bit for each of the last sixteen calls, set if it was a failure of this severity. The lowest bit is the latest
-    /// call.
-    mild: u16,
-    severe: u16,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Severity {
-    /// The failure cost its caller little, and may concern only a part of the service.
-    Mild,
-    Severe,
+    /// A bit for each of the last sixteen calls, set if it has failed. The lowest bit is the latest call.
+    failed: u16,
+    /// The same for failures that concern every operation of the service.
+    refused: u16,
 }
 
 impl Traffic {
@@ -51,7 +46,8 @@ impl Traffic {
 
     #[inline]
     pub(super) fn record_successes(&mut self, now: MonoTime, calls: u32) {
-        (self.succeeded_at, self.failing_since) = (now, None);
+        let least = if self.failing_since.take().is_some() { STEADY_SUCCESSES } else { 0 };
+        (self.succeeded_at, self.successes) = (now, self.successes.saturating_add(calls).max(least));
         self.shift(calls);
         if self.periods == 0 || now >= self.period_began + PERIOD {
             self.begin_period(now);
@@ -59,12 +55,12 @@ impl Traffic {
         self.period_successes = self.period_successes.saturating_add(calls);
     }
 
-    pub(super) fn record_failure(&mut self, now: MonoTime, severity: Severity) {
-        self.failing_since.get_or_insert(now);
+    pub(super) fn record_failure(&mut self, now: MonoTime, took: Duration, is_refused: bool) {
+        self.failing_since.get_or_insert(now.before(took).max(self.succeeded_at));
         let [first, latest] = self.burst;
         self.burst = [if now.since(latest) < BURST_PAUSE { first } else { now }, now];
         self.shift(1);
-        *(if severity == Severity::Mild { &mut self.mild } else { &mut self.severe }) |= 1;
+        (self.failed, self.refused) = (self.failed | 1, self.refused | u16::from(is_refused));
     }
 
     /// Whether a failure would continue a short burst: failures come much faster than successes usually do, and
@@ -80,19 +76,25 @@ impl Traffic {
     /// One that was not yet steady keeps its periods through a short trip, or a burst of failures each second would
     /// trip it forever.
     pub(super) fn resume(&mut self, now: MonoTime, works_in_part: bool) {
-        let Self { succeeded_at, interval_us, periods, period_began, period_successes, .. } = *self;
+        let Self { succeeded_at, interval_us, periods, period_began, period_successes, successes, .. } = *self;
         let resumed = Self { called_at: now, succeeded_at, period_began: now, interval_us, ..Self::default() };
         *self = if works_in_part || self.is_steady() {
             Self { periods: STEADY_PERIODS, ..resumed }
         } else if now.since(succeeded_at) < SILENCE {
-            Self { periods, period_began, period_successes, ..resumed }
+            Self { periods, period_began, period_successes, successes, ..resumed }
         } else {
             resumed
         };
     }
 
+    /// Starts from the successes in a saved window, and from whether one of them has followed a failure.
+    pub(super) fn restore(&mut self, now: MonoTime, successes: u32, has_followed_failure: bool) {
+        let successes = if has_followed_failure && successes > 0 { STEADY_SUCCESSES } else { successes };
+        *self = Self { called_at: now, succeeded_at: now, successes, ..Self::default() };
+    }
+
     pub(super) fn is_steady(&self) -> bool {
-        self.periods >= STEADY_PERIODS
+        self.periods >= STEADY_PERIODS || self.successes >= STEADY_SUCCESSES
     }
 
     /// Whether the successes were steady, and have not stopped.
@@ -112,14 +114,14 @@ impl Traffic {
         self.time_of(MISSED_SUCCESSES).map(|gap| gap.min(SILENCE_MAX))
     }
 
-    /// Whether at least half of the failures among the latest calls were severe.
-    pub(super) fn fails_severely(&self) -> bool {
-        self.severe != 0 && self.severe.count_ones() >= self.mild.count_ones()
+    /// Whether at least half of the failures among the latest calls were refused connections.
+    pub(super) fn is_refused(&self) -> bool {
+        self.refused != 0 && self.refused.count_ones() * 2 >= self.failed.count_ones()
     }
 
     /// Returns the outcomes of the latest calls from their first failure on, in order. A failure is `true`.
     pub(super) fn latest(&self) -> impl Iterator<Item = bool> + use<> {
-        let failed = self.mild | self.severe;
+        let failed = self.failed;
         (0..u16::BITS - failed.leading_zeros()).rev().map(move |age| failed >> age & 1 == 1)
     }
 
@@ -130,7 +132,7 @@ impl Traffic {
 
     #[inline]
     fn shift(&mut self, calls: u32) {
-        [self.mild, self.severe] = [self.mild, self.severe].map(|bits| bits.unbounded_shl(calls));
+        [self.failed, self.refused] = [self.failed, self.refused].map(|bits| bits.unbounded_shl(calls));
     }
 
     #[cold]
@@ -151,7 +153,8 @@ pub(super) const SILENCE: Duration = Duration::from_secs(5);
 const MISSED_SUCCESSES: u32 = 8;
 pub(super) const SILENCE_MAX: Duration = Duration::from_secs(15);
 
-/// Steady successes last at least three seconds, so a test that makes its calls in a burst still sees a trip at once.
+/// A handful of successes shows nothing, so a test that follows them with failures still sees a trip at once.
+const STEADY_SUCCESSES: u32 = 20;
 const STEADY_PERIODS: u8 = 4;
 const PERIOD: Duration = Duration::from_secs(1);
 

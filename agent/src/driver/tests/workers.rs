@@ -1,7 +1,9 @@
 //! Reports on worker pools, and the pools that the agent counts.
 
 use breaker_client::views::IncidentSummary;
-use breaker_client::wire::workers::{Learned, PoolDetails, PoolKind, PoolReport, ReserveMode, SizeSource, WorkerNote};
+use breaker_client::wire::workers::{
+    Learned, PoolDetails, PoolKind, PoolReport, ReserveMode, SCOPE_BIT, SizeSource, WorkerNote,
+};
 use breaker_client::wire::{Delayed, Faults, Retry};
 
 use super::*;
@@ -38,7 +40,7 @@ fn the_last_process_waits_and_is_then_rejected_until_a_worker_is_free() {
     let mut fixture = Fixture::new();
     let mut pool = processes(&mut fixture, USER);
     assert_eq!(pool.each_mut().map(|client| decision(&mut fixture, client)), ["granted", "granted", "pool_wait"]);
-    fixture.pass(SECOND);
+    fixture.pass(3 * SECOND);
     assert_eq!(decision(&mut fixture, &mut pool[2]), "pool_full");
     assert_eq!(decision(&mut fixture, &mut pool[0]), "granted", "its worker is taken already");
     assert_eq!(shown(&fixture), ["payments holds 2 of 3 workers (size from the server)"]);
@@ -236,6 +238,64 @@ fn a_process_with_its_own_queue_reserves_a_thread_during_hangs() {
         server.answer(3);
         assert_eq!(server.call(1, 2), "granted");
     }
+}
+
+#[test]
+fn a_server_has_its_reserve_before_the_first_answer() {
+    let (detected, stated) = (SizeSource::Server, SizeSource::Option);
+    for (source, request, last) in
+        [(detected, 1, "pool_wait"), (stated, 1 | SCOPE_BIT, "pool_wait"), (stated, 1, "granted")]
+    {
+        let mut fixture = Fixture::new();
+        let clients = [(); 3].map(|()| fixture.connect(Some(USER)));
+        for client in &clients {
+            fixture.driver.take_pool(fixture.now, client.id, PoolReport { source, ..report(3, 7) });
+        }
+        let mut server = Server(fixture, clients.into());
+        assert_eq!([0, 1, 2].map(|process| server.call(process, request)), ["granted", "granted", last]);
+    }
+}
+
+/// Makes one attempt of a call with this wait.
+fn attempt(fixture: &mut Fixture, client: &Client, wait: Duration) -> String {
+    let asker = fixture.driver.asker(client.id).waiting(wait.as_micros() as u64);
+    match fixture.driver.acquire(fixture.now, asker, S, None, WireHold::Connection, Pick::Agent) {
+        Ok(Response::Rejected(rejection)) => rejection.reason.code,
+        Ok(Response::Granted(_)) => "granted".into(),
+        other => panic!("{other:?}"),
+    }
+}
+
+#[test]
+fn a_short_wait_learns_when_a_shared_pool_has_lost_its_patience() {
+    let mut server = Server::start(3, 1, PoolKind::Requests);
+    assert_eq!([0, 1].map(|process| server.call(process, 1)), ["granted"; 2]);
+    assert_eq!(attempt(&mut server.0, &server.1[2], SECOND), "pool_wait");
+    server.0.pass(3 * SECOND);
+    assert_eq!(attempt(&mut server.0, &server.1[2], SECOND), "pool_full");
+}
+
+#[test]
+fn a_short_wait_ends_once_overdue_calls_outlast_a_pause() {
+    let (mut fixture, details) = (Fixture::new(), Some(PoolDetails::default()));
+    let mut client = fixture.connect(Some(USER));
+    fixture.driver.take_pool(fixture.now, client.id, PoolReport { details, ..report(0, 0) });
+    let mut codes = Vec::new();
+    for call in 0..90 {
+        if call < 50 {
+            let permit = fixture.granted(&mut client, S);
+            if call < 30 {
+                fixture.report(&mut client, permit, CallReport::success());
+            }
+        } else {
+            codes.push(attempt(&mut fixture, &client, SECOND));
+        }
+        fixture.pass(if call < 50 { SECOND / 50 } else { SECOND / 10 });
+    }
+    codes.retain(|code| code != "granted");
+    codes.dedup();
+    assert_eq!(codes, ["calls_overdue", "pool_full"]);
+    assert_eq!(attempt(&mut fixture, &client, 4 * SECOND), "calls_overdue");
 }
 
 #[test]

@@ -47,8 +47,11 @@ impl Pool {
     pub(super) fn decide(&mut self, now_ms: u64, may_limit: bool) -> Option<(usize, bool)> {
         let call = *self.waiting.front()?;
         let now = Duration::from_millis(now_ms);
-        let admission =
-            if may_limit { self.reserve.admit(&mut self.endpoint, now, self.usage, Role::Unknown) } else { Admission::Allow };
+        let admission = if may_limit {
+            self.reserve.admit(&mut self.endpoint, now, self.usage, Role::Unknown)
+        } else {
+            Admission::Allow
+        };
         match admission {
             Admission::Allow => {}
             Admission::Reject => (self.rejected, self.full_at) = (self.rejected + 1, Some(self.usage.own)),

@@ -9,18 +9,18 @@ import (
 )
 
 const (
-	usually                     = 1.0 / 3.0
-	PatienceMin = 3 * time.Second
-	answerWeight = 2
-	lateMin, lateFactor = 750 * time.Millisecond, 4
-	slowMin, slowFactor         = 100 * time.Millisecond, 3
-	sampleEvery                 = 100 * time.Millisecond
-	SamplesMax, firstSamples    = 3_000, 20
-	hangLingers               = 10 * time.Second
-	agentWait                   = 250 * time.Millisecond
-	silenceMax                  = 10 * time.Second
-	promptFor                   = time.Minute
-	millionths                  = 1_000_000
+	usually                  = 1.0 / 3.0
+	PatienceMin              = 3 * time.Second
+	answerWeight             = 2
+	lateMin, lateFactor      = 750 * time.Millisecond, 4
+	slowMin, slowFactor      = 100 * time.Millisecond, 3
+	sampleEvery              = 100 * time.Millisecond
+	SamplesMax, firstSamples = 3_000, 20
+	hangLingers              = 10 * time.Second
+	agentWait                = 250 * time.Millisecond
+	silenceMax               = 10 * time.Second
+	promptFor                = time.Minute
+	millionths               = 1_000_000
 )
 
 // Admission is one of the two constants, or else the time until which a call waits.
@@ -49,9 +49,9 @@ type Reserve struct {
 	usualShortage          float64
 	nextSampleAt, AgentDue time.Duration
 	hasAgentReplied        bool
-	firstCallAt time.Duration
-	hasFilledAtOnce bool
-	hangUntil time.Duration
+	firstCallAt            time.Duration
+	hasFilledAtOnce        bool
+	hangUntil              time.Duration
 	hasHung                bool
 	queue                  queueGrowth
 	promptAt               [2]time.Duration
@@ -102,7 +102,7 @@ func (e *Endpoint) reviewCrowds(u Usage) {
 
 type shortage struct {
 	since, lastSent time.Duration
-	isFelt bool
+	isFelt          bool
 }
 
 func (s *shortage) probeDue(late time.Duration) time.Duration {

@@ -11,7 +11,7 @@ import (
 
 // reserveStep is a step of tests/data/reserve_vectors.json, which explains the fields.
 type reserveStep struct {
-	Op, Name, Role                                string
+	Op, Name, Role                          string
 	At, Took, Times                         int64
 	Workers, Own, Others, Siblings, Waiting int64
 	Scoped, Parallel, Size, Calls           int64

@@ -57,7 +57,9 @@ class Attempt(Admission):
             mode, _ = self._accounts.limits(worker.account.path)
             until = worker.awaits_agent()
             is_job = self.wait_us > JOB_WAIT_US
-            admission = until or (ALLOW if mode == OFF else worker.admit(is_attempt=True, is_queued=self._is_queued, is_job=is_job))
+            admission = until or (
+                ALLOW if mode == OFF else worker.admit(is_attempt=True, is_queued=self._is_queued, is_job=is_job)
+            )
             if admission == ALLOW or mode != ENFORCE:
                 self._would_reject |= admission == REJECT
                 worker.take()

@@ -42,7 +42,9 @@ class Pool(Level):
         self.workers = min(size.threads, size.workers) if size.group else size.workers
         self.counts_requests = size.kind != UNKNOWN and size.workers > 1 and origins.is_tracked
         self.counts_scopes = size.source >= SERVER and size.workers > 1 and not self.counts_requests
-        self.role: Role = "server" if size.source == SERVER or size.kind != UNKNOWN else "unknown" if size.source > SERVER else "job"
+        self.role: Role = (
+            "server" if size.source == SERVER or size.kind != UNKNOWN else "unknown" if size.source > SERVER else "job"
+        )
         self.half = self.workers // 2 if self.workers > 1 else sys.maxsize  # Less `queued`.
         if size.group:
             self.half = max(math.ceil(size.part / 2) - 1, 0)

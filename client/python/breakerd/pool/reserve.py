@@ -216,11 +216,10 @@ class Reserve:
         # If only parallel calls are in its way, their first answer shows that they are not locked.
         if usage.own > requests.own and (until := endpoint.awaits_answer(now, requests)):
             return until
-        # A pause costs no call. If slow answers have ended it, the next calls get their time too.
+        # A pause costs no call.
         shortages = self._begin_shortage(endpoint, now, usage)
         since = min(of.since for of in shortages)
-        wait_ends = since + self.wait(now)
-        deadline = max(wait_ends, min(endpoint.answered_at, wait_ends) + self.slow()) if now >= self.hang_until else wait_ends
+        deadline = self._deadline(endpoint, now, since)
         if now < deadline:
             return queue.settles_at if now < queue.settles_at < deadline else deadline
         # A probe notices a recovery while the earlier calls are stuck. The calls that have waited must not all become one.
@@ -295,6 +294,11 @@ class Reserve:
     def slow(self) -> int:
         """Returns the duration beyond which a call is slow."""
         return max(self.usual * SLOW_FACTOR, SLOW_MIN)
+
+    def _deadline(self, endpoint: Endpoint, now: int, since: int) -> int:
+        """Returns when a wait ends. If slow answers have ended a pause, the next calls get their time too."""
+        wait_ends = since + self.wait(now)
+        return wait_ends if now < self.hang_until else max(wait_ends, min(endpoint.answered_at, wait_ends) + self.slow())
 
     def _late(self) -> int:
         return max(self.usual * LATE_FACTOR, TASK_PATIENCE if self.is_task_queue else LATE_MIN)

@@ -55,7 +55,8 @@ class Pools(Stage):
         """Creates a pool of four workers, and a service that usually holds one."""
         self.hide_hangs()
         for patch in (
-            mock.patch.multiple(reserve, PATIENCE_MIN=int(patience * 1e9), PATIENCE_FACTOR=0, SLOW_MIN=int(PATIENCE * 1e9)),
+            mock.patch.multiple(reserve, LATE_MIN=int(patience * 1e9), LATE_FACTOR=0, SLOW_MIN=int(PATIENCE * 1e9)),
+            mock.patch.object(reserve.Reserve, "_deadline", lambda _self, _endpoint, _now, since: since + int(patience * 1e9)),
             mock.patch.dict(pool._pools, clear=True),
         ):
             patch.start()

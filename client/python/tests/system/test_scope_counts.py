@@ -47,7 +47,7 @@ class ScopeCounts(Stage):
         """Returns healthy services whose calls take the fast path."""
         self.hide_hangs()
         for patch in (
-            mock.patch.multiple(reserve, PATIENCE_MIN=int(2 * PATIENCE * 1e9), PATIENCE_FACTOR=0, SLOW_MIN=int(PATIENCE * 1e9)),
+            mock.patch.multiple(reserve, LATE_MIN=int(2 * PATIENCE * 1e9), LATE_FACTOR=0, SLOW_MIN=int(PATIENCE * 1e9)),
             mock.patch.dict(pool._pools, clear=True),
         ):
             patch.start()

@@ -23,7 +23,7 @@ import breakerd
 from breakerd.base import wire
 from breakerd.link import session
 from breakerd.outcome.results import ABANDONED, CANCELLED
-from breakerd.pool import pool, reserve
+from breakerd.pool import pool
 from breakerd.testing import FakeClient
 from breakerd.wait import queues
 from breakerd_httpx import guard
@@ -261,7 +261,6 @@ class Waiting(WaitStage):
         self.assertLess(reports.call_args.args[2][1] / 1e6, time.monotonic() - freed_at)
 
     def test_calls_wait_for_the_reserve_and_hold_workers(self):
-        self.patch(mock.patch.multiple(reserve, PATIENCE_MIN=0, PATIENCE_FACTOR=0))
         self.patch(mock.patch.dict(pool._pools, clear=True))
         self.start(workers=4)
         self.host.kill()

@@ -84,8 +84,9 @@ impl<'a> Reserves<'a> {
     }
 
     fn admit(&self, service: &str) -> Admission {
-        let admission =
-            self.update(service, |reserve, of, usage| reserve.admit(&mut of.endpoint, self.start.elapsed(), usage, Role::Unknown));
+        let admission = self.update(service, |reserve, of, usage| {
+            reserve.admit(&mut of.endpoint, self.start.elapsed(), usage, Role::Unknown)
+        });
         let admission = if self.link.is_reserve_enforced(service) { admission } else { Admission::Allow };
         self.count(service, State::InFlight, (admission == Admission::Allow).into());
         admission

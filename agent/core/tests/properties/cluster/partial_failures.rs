@@ -1,10 +1,12 @@
-//! Quick errors do not shut a service that keeps serving other calls, and a dead or overloaded one is still protected.
+//! Failures do not shut a service that keeps serving other calls, and a dead or overloaded one is still protected.
 
-use breaker_core::outcome::Call;
+use std::time::Duration;
+
+use breaker_core::outcome::{Call, Outcome};
 use breaker_core::policy::{Policy, Rate};
 
 use super::load::{Arrival, Counts, Load, failure, lasting, success};
-use crate::support::S;
+use crate::support::{Fixture, S};
 
 /// Only the first route works.
 fn broken_routes(kind: &str) -> impl Fn(Arrival) -> Call {
@@ -67,7 +69,8 @@ fn a_dead_service_trips_within_the_stated_time() {
         ("http_503", 4, 1_500),
         ("http_503", 16, 500),
         ("connection_refused", 1, 500),
-        ("timeout", 1, 1_000),
+        ("timeout", 1, 5_500),
+        ("timeout", 4, 2_000),
     ] {
         let counts = Load::steady(hosts, &[(S, 40.0)], 1).run(6, |_| failure(kind))[0];
         assert!(counts.first_rejection_ms.is_some_and(|ms| ms <= within_ms), "{kind} on {hosts} hosts: {counts:?}");
@@ -75,12 +78,61 @@ fn a_dead_service_trips_within_the_stated_time() {
 }
 
 #[test]
-fn slow_errors_and_errors_without_steady_successes_trip_at_once() {
-    for (healthy_seconds, error_ms) in [(2, 5), (10, 400)] {
-        let mut load = Load::new(1, &Policy::default(), &[(S, 40.0)], 1);
-        load.run(healthy_seconds, |_| success());
-        assert!(load.run(1, |_| lasting(error_ms, failure("http_500")))[0].rejected > 0, "errors of {error_ms} ms");
+fn a_handful_of_successes_does_not_defer_a_trip() {
+    for (successes, trips) in [(0, true), (5, true), (19, true), (20, false)] {
+        let mut fixture = Fixture::new(Policy::default());
+        fixture.calls(S, Outcome::Success, successes).calls(S, Outcome::Failure, 10);
+        assert_eq!(!fixture.would_allow(S), trips, "{successes}");
     }
+}
+
+#[test]
+fn a_job_that_meets_bad_records_keeps_its_good_ones_even_after_a_restart() {
+    for restarts in [false, true] {
+        let mut fixture = Fixture::new(Policy::default());
+        fixture.calls(S, Outcome::Success, 100);
+        if restarts {
+            let services = fixture.registry.services();
+            let saved = services.snapshot(fixture.now, &services.view(S).unwrap().name).unwrap();
+            fixture = Fixture::new(Policy::default());
+            fixture.context(|registry, context| registry.restore(context, saved, Duration::ZERO));
+        }
+        let outcomes = [Outcome::Failure; 12].into_iter().chain([Outcome::Success; 100]);
+        assert!(outcomes.into_iter().all(|outcome| fixture.wait_ms(5).call(S, outcome)), "{restarts}");
+    }
+}
+
+fn asking_for_a_pause() -> Call {
+    Call { retry_after: Some(Duration::from_secs(30)), ..failure("http_429") }
+}
+
+#[test]
+#[ignore = "needs an optimized build"]
+fn one_tenants_quota_and_one_slow_route_cost_the_others_little() {
+    let cases = [
+        (asking_for_a_pause(), 5.0),
+        (lasting(1_000, failure("timeout")), 2.0),
+        (lasting(400, failure("http_500")), 2.0),
+    ];
+    for (bad, most_percent) in cases {
+        for (hosts, good_rate, bad_rate) in [(1, 4.0, 6.0), (1, 2.0, 8.0), (3, 2.0, 8.0), (1, 20.0, 80.0)] {
+            for seed in 1..=5 {
+                // A service that has never succeeded trips, so the agent has seen it for one second.
+                let mut load = Load::new(hosts, &Policy::default(), &[(S, good_rate), (S, bad_rate)], seed);
+                load.run(1, |call| if call.at_ms < 500 { bad.clone() } else { success() });
+                let counts = load.run(60, |call| if call.route == 0 { success() } else { bad.clone() })[0];
+                assert!(lost_percent(counts) <= most_percent, "{bad:?}, {hosts}, {bad_rate}, {seed}: {counts:?}");
+            }
+        }
+    }
+}
+
+#[test]
+fn a_pause_that_all_calls_ask_for_is_followed_although_earlier_calls_still_succeed() {
+    let mut load = Load::new(1, &Policy::default(), &[(S, 40.0)], 1);
+    load.run(10, |_| lasting(2_000, success()));
+    assert!(load.run(8, |_| asking_for_a_pause())[0].rejected > 0);
+    assert_eq!(load.run(20, |_| asking_for_a_pause())[0].failed, 0);
 }
 
 #[test]
@@ -92,7 +144,7 @@ fn written_conditions_trip_although_other_calls_succeed() {
         |policy| policy.conditions.failure_count = Some(100),
         |policy| {
             policy.conditions.failure_count = Some(300);
-            policy.conditions.sustained = Some(std::time::Duration::from_secs(1));
+            policy.conditions.sustained = Some(Duration::from_secs(1));
         },
     ];
     for (case, change) in changes.into_iter().enumerate() {

@@ -133,7 +133,7 @@ public final class Service {
    * <p>Waiting calls proceed in order of arrival. Calls whose wait exceeds three seconds are jobs, and have their own queue. A
    * call gets the usual rejection or fallback when its time is up, when the client is closed, or if the client has 100,000
    * waiting calls. Its latency and the policy's timeout start after the wait, but an enclosing guard of another service counts
-   * the wait as latency.
+   * the wait as latency. A wait of up to three seconds lasts through a pause of the service, but ends at once in a longer hang.
    *
    * <p>A blocking call holds its thread, so it does not wait on an {@linkplain EventLoops event loop}. If the thread is
    * interrupted, {@code call} throws {@link InterruptedException}. The other methods throw {@code CancellationException}, and the
