@@ -100,6 +100,7 @@ pub struct Breaker {
     pub is_balanced: bool,
     /// The end of the wait that the latest failed call asked for.
     retry_at: Option<MonoTime>,
+    retry_after: retry_after::Headers,
     /// When it left Closed, by its own decision or the cluster's.
     tripped_at: Option<MonoTime>,
     /// The time of its latest trip or failed probe.
@@ -240,6 +241,7 @@ impl Breaker {
             has_healthy_siblings: false,
             is_balanced: false,
             retry_at: None,
+            retry_after: retry_after::Headers::default(),
             tripped_at: None,
             failed_at: MonoTime::START,
             ramp_inputs: RampInputs::default(),

@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use super::Breaker;
 use super::state::StateKind;
+use crate::calls::answer_times::STALE;
 use crate::calls::counts::Sample;
 use crate::calls::spans::Span;
 use crate::policy::Rate;
@@ -60,10 +61,11 @@ impl Breaker {
         self.measured(now)?.tolerance()
     }
 
-    /// The tolerated failure rate, if timeouts are among the failures.
+    /// The tolerated failure rate, if short timeouts are among the failures. Long ones hold too many workers.
     #[inline]
     pub fn tolerated_timeouts(&self) -> Rate {
-        let rate = self.failure_rate.as_ref().filter(|_| self.failures.timeout().is_some());
+        let rate =
+            self.failure_rate.as_ref().filter(|_| self.failures.timeout().is_some_and(|timeout| timeout < STALE));
         rate.and_then(|rate| rate.tolerated()).unwrap_or_default()
     }
 
@@ -94,7 +96,8 @@ impl Breaker {
         let failed = self.traffic.latest().filter(|has_failed| *has_failed).count() as u64;
         if self.degraded_until().is_none() && BEGINS_AT.is_reached_by(failed, u16::BITS.into()) {
             let is_expected = self.failure_rate.as_ref().is_some_and(|rate| rate.is_expected);
-            let mut rate = FailureRate { is_degraded: true, is_expected, ..FailureRate::default() };
+            let is_slow = self.failures.are_slow();
+            let mut rate = FailureRate { is_degraded: true, is_expected, is_slow, ..FailureRate::default() };
             self.traffic.latest().for_each(|has_failed| rate.record(now, Span { calls: 1, failed: has_failed.into() }));
             self.failure_rate = Some(Box::new(rate));
         }

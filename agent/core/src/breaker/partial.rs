@@ -2,8 +2,8 @@
 //!
 //! A trip would lose the calls that succeed, and the reserve already keeps slow failures from taking all workers. So while
 //! the [successes continue](super::traffic), the default thresholds start [degraded mode](super::degraded) instead of a
-//! trip. A run of refused connections still trips, because it concerns every operation, unless the service has already
-//! been seen to work in part.
+//! trip. Failures that concern every operation still trip. Those are a run of refused connections, unless the service has
+//! already been seen to work in part, and slow failures beside successes that are nearly as slow, as in an overload.
 //!
 //! The failures of an instance behind a proxy are not tolerated while its siblings are healthy, because those can take its
 //! calls. Conditions that a policy adds always apply.
@@ -24,19 +24,17 @@ pub(super) struct PartialFailure {
     latest: MonoTime,
     /// Whether probes or the first calls of a ramp have failed too.
     is_without_load: bool,
-    /// Whether a call that began in this period has succeeded.
-    has_served_later: bool,
 }
 
 impl Breaker {
     /// Whether this host's failures are no reason for a trip.
     pub fn tolerates_failures(&self, now: MonoTime) -> bool {
-        self.is_served(now) && !self.traffic.is_refused() || self.blames_children(now)
+        self.is_served(now) && !self.traffic.fails_severely() || self.blames_children(now)
     }
 
     /// Whether failures are tolerated, and calls have still succeeded since the trip was withheld.
     pub fn works_in_part(&self, now: MonoTime) -> bool {
-        self.has_outlasted_trip(now) && self.tolerates_failures(now)
+        (self.has_outlasted_trip(now) || self.retry_after.concerns_others(now)) && self.tolerates_failures(now)
     }
 
     /// The longest pause between two successes that chance explains. An unknown rate counts as a low one.
@@ -61,20 +59,18 @@ impl Breaker {
     pub(super) fn outweighs(&self, now: MonoTime, reason: &Reason) -> bool {
         match reason {
             Reason::ConsecutiveFailures { .. } | Reason::Unusual { .. } => self.tolerates_failures(now),
-            _ => self.is_served(now) || self.blames_children(now),
+            _ => {
+                self.is_served(now) && !(self.failures.are_slow() && self.traffic.fails_severely())
+                    || self.blames_children(now)
+            }
         }
     }
 
     /// Why a trip that was withheld is now due, if one was.
     pub(super) fn end_of_tolerance(&self, now: MonoTime) -> Option<Deferral> {
         self.partial(now)?;
-        let is_severe = self.traffic.is_refused() || self.failures.are_slow();
+        let is_severe = self.traffic.fails_severely() || self.failures.are_slow();
         self.traffic.silence(now).or(is_severe.then_some(Deferral::Severity))
-    }
-
-    /// Whether calls have just been served beside the failures. Unlike [`Breaker::works_in_part`], this outlasts a trip.
-    pub(super) fn has_served_others(&self, now: MonoTime) -> bool {
-        self.partial(now).is_some_and(|partial| partial.has_served_later)
     }
 
     /// Whether quick failures say nothing about the load that a ramp allows.
@@ -98,12 +94,7 @@ impl Breaker {
     }
 
     pub(super) fn note_failure_without_load(&mut self, now: MonoTime) {
-        self.partial = Some(PartialFailure {
-            since: self.tripped_at(),
-            latest: now,
-            is_without_load: true,
-            has_served_later: true,
-        });
+        self.partial = Some(PartialFailure { since: self.tripped_at(), latest: now, is_without_load: true });
     }
 
     /// Records a call that is not a probe.
@@ -112,12 +103,13 @@ impl Breaker {
         let took = sample.duration().unwrap_or_default();
         self.traffic.record_call(now, took);
         if sample.is_failure() {
-            self.traffic.record_failure(now, took, sample.is_unconnected() && !self.has_outlasted_trip(now));
-            self.failures.record(sample, self.is_slow(sample));
+            let is_slow = self.is_slow(sample);
+            let is_queued = is_slow && self.traffic.success_took * QUEUED_PART > took;
+            let is_severe = is_queued || sample.is_unconnected() && !self.has_outlasted_trip(now);
+            self.traffic.record_failure(now, took, is_severe);
+            self.failures.record(sample, is_slow);
         } else {
-            if let Some(partial) = &mut self.partial {
-                partial.has_served_later |= now.before(took.max(IN_FLIGHT)) >= partial.since;
-            }
+            self.traffic.success_took = sample.duration().unwrap_or(self.traffic.success_took);
             self.traffic.record_successes(now, sample.calls());
         }
         if sample.lineage[0] != 0 {
@@ -163,5 +155,8 @@ impl Breaker {
     }
 }
 
+/// Successes that take a third as long as the slow failures have probably waited in the same queue.
+const QUEUED_PART: u32 = 3;
+
 /// A success this soon after the failures began was probably in flight before them.
-const IN_FLIGHT: Duration = Duration::from_millis(100);
+pub(super) const IN_FLIGHT: Duration = Duration::from_millis(100);

@@ -1,8 +1,8 @@
 //! The wait that a service asks for with `Retry-After`.
 //!
 //! One such answer may concern a single user or route, so it causes no rejection by itself. It sets the wait of a
-//! breaker that trips anyway, and delays the probes of a cluster trip. It is ignored if other calls have just been served
-//! beside such answers.
+//! breaker that trips anyway, and delays the probes of a cluster trip. It is ignored for ten seconds after another call has
+//! been served beside such answers.
 //!
 //! In a cluster trip, a host that has not got the header holds back its probes only if a quorum of the callers has.
 
@@ -12,19 +12,49 @@ use rand_core::Rng;
 
 use super::Breaker;
 use super::backoff::with_equal_jitter;
+use super::partial::IN_FLIGHT;
 use super::state::StateKind;
 use crate::outcome::{Call, Outcome};
 use crate::policy::Recovery;
 use crate::time::MonoTime;
+
+/// Whether the header has come on all calls.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) struct Headers {
+    /// When the latest run of them began, and until when a further one belongs to that run.
+    since: MonoTime,
+    until: MonoTime,
+    ignored_until: MonoTime,
+}
+
+impl Headers {
+    #[inline]
+    fn record(&mut self, now: MonoTime, call: &Call) {
+        if call.outcome != Outcome::Success && call.retry_after.is_some() {
+            (self.since, self.until) = (if now < self.until { self.since } else { now }, now + REMEMBERED);
+        } else if call.outcome == Outcome::Success
+            && now < self.until
+            && now.before(call.duration.unwrap_or_default() + IN_FLIGHT) >= self.since
+        {
+            self.ignored_until = self.until;
+        }
+    }
+
+    pub(super) fn concerns_others(self, now: MonoTime) -> bool {
+        now < self.ignored_until
+    }
+}
 
 impl Breaker {
     /// Remembers what the latest call asked for. The wait is capped at `recovery_timeout`, and then extended by up
     /// to a tenth, so that hosts do not return together.
     #[inline]
     pub fn note_retry_after(&mut self, now: MonoTime, call: &Call, rng: &mut dyn Rng) {
+        self.retry_after.record(now, call);
         if matches!(call.outcome, Outcome::Failure | Outcome::Timeout | Outcome::Throttled) {
-            let wait =
-                call.retry_after.filter(|_| self.policy.recovery == Recovery::Adaptive && !self.has_served_others(now));
+            let wait = call
+                .retry_after
+                .filter(|_| self.policy.recovery == Recovery::Adaptive && !self.retry_after.concerns_others(now));
             let wait = wait.map(|wait| wait.min(self.policy.recovery_timeout)).filter(|wait| *wait >= WAIT_MIN);
             self.retry_at = wait.map(|wait| now + (wait * 9 / 10 + with_equal_jitter(wait / 5, rng)));
         } else if call.outcome == Outcome::Success && self.retry_at.is_some() && !self.is_waiting() {
@@ -47,6 +77,9 @@ impl Breaker {
         self.retry_at.filter(|at| *at > now)
     }
 }
+
+/// As long as the default window.
+const REMEMBERED: Duration = Duration::from_secs(10);
 
 /// A shorter wait is ignored, because early probes pause as long anyway.
 const WAIT_MIN: Duration = Duration::from_millis(100);

@@ -30,8 +30,10 @@ pub(super) struct Traffic {
     interval_us: u32,
     /// A bit for each of the last sixteen calls, set if it has failed. The lowest bit is the latest call.
     failed: u16,
-    /// The same for failures that concern every operation of the service.
-    refused: u16,
+    /// The same for *severe* failures, which concern every operation of the service.
+    severe: u16,
+    /// How long the latest timed success took.
+    pub(super) success_took: Duration,
 }
 
 impl Traffic {
@@ -55,12 +57,12 @@ impl Traffic {
         self.period_successes = self.period_successes.saturating_add(calls);
     }
 
-    pub(super) fn record_failure(&mut self, now: MonoTime, took: Duration, is_refused: bool) {
+    pub(super) fn record_failure(&mut self, now: MonoTime, took: Duration, is_severe: bool) {
         self.failing_since.get_or_insert(now.before(took).max(self.succeeded_at));
         let [first, latest] = self.burst;
         self.burst = [if now.since(latest) < BURST_PAUSE { first } else { now }, now];
         self.shift(1);
-        (self.failed, self.refused) = (self.failed | 1, self.refused | u16::from(is_refused));
+        (self.failed, self.severe) = (self.failed | 1, self.severe | u16::from(is_severe));
     }
 
     /// Whether a failure would continue a short burst: failures come much faster than successes usually do, and
@@ -114,9 +116,9 @@ impl Traffic {
         self.time_of(MISSED_SUCCESSES).map(|gap| gap.min(SILENCE_MAX))
     }
 
-    /// Whether at least half of the failures among the latest calls were refused connections.
-    pub(super) fn is_refused(&self) -> bool {
-        self.refused != 0 && self.refused.count_ones() * 2 >= self.failed.count_ones()
+    /// Whether at least half of the failures among the latest calls were severe.
+    pub(super) fn fails_severely(&self) -> bool {
+        self.severe != 0 && self.severe.count_ones() * 2 >= self.failed.count_ones()
     }
 
     /// Returns the outcomes of the latest calls from their first failure on, in order. A failure is `true`.
@@ -132,7 +134,7 @@ impl Traffic {
 
     #[inline]
     fn shift(&mut self, calls: u32) {
-        [self.failed, self.refused] = [self.failed, self.refused].map(|bits| bits.unbounded_shl(calls));
+        [self.failed, self.severe] = [self.failed, self.severe].map(|bits| bits.unbounded_shl(calls));
     }
 
     #[cold]

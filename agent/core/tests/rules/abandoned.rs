@@ -81,7 +81,7 @@ fn a_service_that_answers_nobody_opens_by_those_who_gave_up() {
 fn one_that_hangs_after_good_days_opens_by_those_who_gave_up() {
     let mut fixture = answered(Policy::default(), 10);
     for _ in 0..10 {
-        fixture.call_of(S, &took(Abandoned, 500));
+        fixture.wait_ms(500).call_of(S, &took(Abandoned, 500));
     }
     assert_eq!((fixture.state(S), fixture.counts(S).timeouts), (StateKind::Open, 10));
 }
@@ -141,7 +141,7 @@ fn probe_abandoned_late_fails_and_one_abandoned_early_frees_its_slot() {
 
 #[test]
 fn giving_up_ends_no_row_of_failures() {
-    let mut fixture = answered(Policy::default(), 10);
+    let mut fixture = answered(Policy { degraded_mode: false, ..Policy::default() }, 10);
     for _ in 0..9 {
         fixture.call(S, Failure);
         fixture.call_of(S, &took(Abandoned, 5));

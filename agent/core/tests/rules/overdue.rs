@@ -237,7 +237,7 @@ fn a_few_overdue_calls_fit_into_an_assumed_pool() {
 #[test]
 fn probes_that_hang_free_their_slots_after_five_seconds() {
     let mut fixture = warmed_up(Policy::default());
-    fixture.calls(S, Outcome::Failure, 20);
+    fixture.calls(S, Outcome::Failure, 19).wait_ms(5_000).call(S, Outcome::Failure);
     assert_eq!(hang(fixture.wait_ms(30_000), S, 20).len(), 3);
     assert_eq!([2_900, 200].map(|ms| hang(fixture.wait_ms(ms), S, 20).is_empty()), [true, false]);
 }

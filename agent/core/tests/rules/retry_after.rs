@@ -48,8 +48,18 @@ fn one_answer_rejects_nothing_and_does_not_delay_a_later_outage() {
     let mut fixture = Fixture::new(Policy::default());
     fixture.call_of(S, &asking(30));
     assert!(fixture.call(S, Success) && fixture.state(S) == Closed);
-    while fixture.call(S, Throttled) {}
+    while fixture.wait_ms(10).call(S, Throttled) {}
     assert!(waited_ms(&mut fixture, 10, &Call::of(Success)) <= 200);
+}
+
+#[test]
+fn the_wait_is_ignored_for_ten_seconds_after_another_call_was_served_beside_it() {
+    let mut fixture = Fixture::new(Policy::default());
+    fixture.call_of(S, &asking(30));
+    fixture.wait_ms(200).call(S, Success);
+    let waits: Vec<u64> = (0..120).map(|_| waited_ms(&mut fixture, 100, &asking(30))).collect();
+    let before: u64 = waits.iter().take_while(|wait| **wait < 30_000).sum();
+    assert!((9_000..=11_000).contains(&before) && waits[119] >= 30_000, "{waits:?}");
 }
 
 #[test]

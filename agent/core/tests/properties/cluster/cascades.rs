@@ -89,7 +89,7 @@ fn without_adaptive_concurrency_a_hang_fills_the_pool() {
 fn trials_and_probes_hold_few_threads_in_a_hang_of_ten_minutes() {
     for first_timeout in [NO_TIMEOUT, 300] {
         let mut pools = warmed_up(2, Load { rate: 10.0, ..HEALTHY });
-        pools.run(Load { rate: 10.0, timeout: first_timeout, ..HANGING }, 3_000);
+        pools.run(Load { rate: 10.0, timeout: first_timeout, ..HANGING }, 6_000);
         assert_eq!(has_entered(&pools, StateKind::Open), first_timeout != NO_TIMEOUT);
         let seen = pools.run(Load { rate: 10.0, ..HANGING }, 600_000);
         assert!(seen.threads <= 22, "{seen:?}");

@@ -12,7 +12,8 @@ use crate::support::S;
 /// Every host calls ten times a second; after two seconds all fail until `up`, then none.
 fn outage(world: &mut World, up: u64, end: u64) {
     let from = world.now.as_nanos() / 1_000_000;
-    world.calls_to(from + 2_000, S, 100, |_| false);
+    // These successes are too few for failures to be tolerated.
+    world.calls_to(from + 2_000, S, 125, |_| false);
     world.calls_to(up, S, 100, |_| true);
     world.calls_to(end, S, 100, |_| false);
 }
@@ -167,7 +168,7 @@ fn an_adopted_trip_counts_the_hosts_of_the_judged_zone() {
 #[test]
 fn hosts_whose_calls_go_well_stay_out_of_it() {
     let mut world = World::new(10);
-    world.calls_to(2_000, S, 50, |_| false);
+    world.calls_to(900, S, 50, |_| false);
     world.calls_to(6_000, S, 50, |host| host < 5);
     let out: Vec<_> = world.ids().filter(|host| world.state(*host, S) == StateKind::Closed).collect();
     assert_eq!(out, [5, 6, 7, 8, 9], "{:?}", world.states(S));

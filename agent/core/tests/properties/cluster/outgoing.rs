@@ -23,7 +23,7 @@ fn rates(fixture: &mut Fixture) -> Vec<u32> {
 
 #[test]
 fn urgency_rises_from_lone_to_failing_to_trip() {
-    let mut fixture = host();
+    let mut fixture = host().policy_for(S, Policy { degraded_mode: false, ..Policy::default() });
     fixture.call(S, Outcome::Failure);
     assert_eq!(urgencies(&mut fixture), [Urgency::Lone]);
     fixture.wait_ms(4).call(S, Outcome::Failure);

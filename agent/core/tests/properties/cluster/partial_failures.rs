@@ -117,10 +117,13 @@ fn one_tenants_quota_and_one_slow_route_cost_the_others_little() {
     for (bad, most_percent) in cases {
         for (hosts, good_rate, bad_rate) in [(1, 4.0, 6.0), (1, 2.0, 8.0), (3, 2.0, 8.0), (1, 20.0, 80.0)] {
             for seed in 1..=5 {
-                // A service that has never succeeded trips, so the agent has seen it for one second.
+                // A service that has never succeeded trips, so the third call of each host is a good one.
                 let mut load = Load::new(hosts, &Policy::default(), &[(S, good_rate), (S, bad_rate)], seed);
-                load.run(1, |call| if call.at_ms < 500 { bad.clone() } else { success() });
-                let counts = load.run(60, |call| if call.route == 0 { success() } else { bad.clone() })[0];
+                let mut calls = vec![0; hosts];
+                let counts = load.run(60, |call| {
+                    calls[call.host] += 1;
+                    if call.route == 0 || calls[call.host] == 3 { success() } else { bad.clone() }
+                })[0];
                 assert!(lost_percent(counts) <= most_percent, "{bad:?}, {hosts}, {bad_rate}, {seed}: {counts:?}");
             }
         }

@@ -71,7 +71,9 @@ fn only_lost_connections_earn_extra_probes_and_at_most_a_hundred() {
 fn a_caller_that_sleeps_for_the_hint_gets_a_probe_then() {
     for (kind, longest_ms) in [("connection_refused", 600), ("timeout", 1_000)] {
         let host = &mut Load::steady(1, &[(S, 40.0)], 1).world.hosts.remove(0);
-        while host.call_of(S, &failure(kind)) {}
+        while host.would_allow(S) {
+            host.wait_ms(25).call_of(S, &failure(kind));
+        }
         for _ in 0..200 {
             let hint = host.rejected(S).retry_after.unwrap().as_millis() as u64;
             assert!(hint <= longest_ms && !host.wait_ms(hint - 1).would_allow(S), "{kind}: {hint} ms");
