@@ -243,8 +243,8 @@ impl Backlog {
         match outcome {
             Outcome::Cancelled | Outcome::Abandoned => self.cancelled_run += on_time,
             Outcome::Timeout | Outcome::Failure if is_late || outcome == Outcome::Timeout => {
-                if is_late {
-                    self.long.record_late_failures(calls);
+                if is_late && self.long.record_late_failures(calls) {
+                    self.pile_overdue_calls();
                 }
                 if let (Some(delay), Some(took), Some(misses)) = (&mut self.delay, took, self.baseline.misses()) {
                     delay.record_timeout(now, took, misses.latency);

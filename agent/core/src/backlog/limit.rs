@@ -301,6 +301,12 @@ impl Backlog {
         }
     }
 
+    /// Puts all overdue calls on the pile. Otherwise the ends of those that passed for long polls would keep it small.
+    pub(super) fn pile_overdue_calls(&mut self) {
+        let overdue = self.ages.overdue();
+        self.pile = overdue.first().map(|first| Pile { excess: count(overdue).saturating_mul(CALL), first: *first });
+    }
+
     /// Shrinks the pile by the overdue calls that have `ended`, and by twice the number of long calls that are usual
     /// among those that have `begun`.
     #[inline]

@@ -80,10 +80,12 @@ impl LongCalls {
         self.overdue += calls;
     }
 
-    /// Records overdue calls that have failed, and so were not long polls.
-    pub(super) fn record_late_failures(&mut self, calls: u32) {
+    /// Records overdue calls that have failed, and so were not long polls. Returns whether that has revealed a hang.
+    pub(super) fn record_late_failures(&mut self, calls: u32) -> bool {
+        let share = self.open_share;
         self.overdue = self.overdue.saturating_sub(calls.into());
         self.score_long_polls(-i64::from(calls));
+        self.open_share < share
     }
 
     /// Updates the score, and discards the initial share if the first overdue calls turn out to be a hang.

@@ -104,12 +104,12 @@ impl Breaker {
         self.traffic.record_call(now, took);
         if sample.is_failure() {
             let is_slow = self.is_slow(sample);
-            let is_queued = is_slow && self.traffic.success_took * QUEUED_PART > took;
+            let is_queued = is_slow && self.traffic.success_took.is_none_or(|success| success * QUEUED_PART > took);
             let is_severe = is_queued || sample.is_unconnected() && !self.has_outlasted_trip(now);
             self.traffic.record_failure(now, took, is_severe);
             self.failures.record(sample, is_slow);
         } else {
-            self.traffic.success_took = sample.duration().unwrap_or(self.traffic.success_took);
+            self.traffic.success_took = sample.duration().or(self.traffic.success_took);
             self.traffic.record_successes(now, sample.calls());
         }
         if sample.lineage[0] != 0 {

@@ -25,12 +25,14 @@ pub(super) struct Headers {
     since: MonoTime,
     until: MonoTime,
     ignored_until: MonoTime,
+    latest_wait: Duration,
 }
 
 impl Headers {
     #[inline]
     fn record(&mut self, now: MonoTime, call: &Call) {
-        if call.outcome != Outcome::Success && call.retry_after.is_some() {
+        if let Some(wait) = call.retry_after.filter(|_| call.outcome != Outcome::Success) {
+            self.latest_wait = wait;
             (self.since, self.until) = (if now < self.until { self.since } else { now }, now + REMEMBERED);
         } else if call.outcome == Outcome::Success
             && now < self.until
@@ -52,14 +54,18 @@ impl Breaker {
     pub fn note_retry_after(&mut self, now: MonoTime, call: &Call, rng: &mut dyn Rng) {
         self.retry_after.record(now, call);
         if matches!(call.outcome, Outcome::Failure | Outcome::Timeout | Outcome::Throttled) {
-            let wait = call
-                .retry_after
-                .filter(|_| self.policy.recovery == Recovery::Adaptive && !self.retry_after.concerns_others(now));
+            let wait = call.retry_after.filter(|_| self.policy.recovery == Recovery::Adaptive);
             let wait = wait.map(|wait| wait.min(self.policy.recovery_timeout)).filter(|wait| *wait >= WAIT_MIN);
             self.retry_at = wait.map(|wait| now + (wait * 9 / 10 + with_equal_jitter(wait / 5, rng)));
+            self.retry_at.take_if(|_| self.retry_after.concerns_others(now));
         } else if call.outcome == Outcome::Success && self.retry_at.is_some() && !self.is_waiting() {
             self.retry_at = None;
         }
+    }
+
+    /// Whether some calls are told to stay away for long, while others are served. A shared quota rarely does that.
+    pub fn throttles_one_caller(&self, now: MonoTime) -> bool {
+        self.retry_after.concerns_others(now) && self.retry_after.latest_wait >= REMEMBERED
     }
 
     /// Whether calls are rejected or probed. A success may then be from before the wait was asked for.

@@ -32,8 +32,8 @@ pub(super) struct Traffic {
     failed: u16,
     /// The same for *severe* failures, which concern every operation of the service.
     severe: u16,
-    /// How long the latest timed success took.
-    pub(super) success_took: Duration,
+    /// How long the latest timed success since the last trip took.
+    pub(super) success_took: Option<Duration>,
 }
 
 impl Traffic {
@@ -92,7 +92,13 @@ impl Traffic {
     /// Starts from the successes in a saved window, and from whether one of them has followed a failure.
     pub(super) fn restore(&mut self, now: MonoTime, successes: u32, has_followed_failure: bool) {
         let successes = if has_followed_failure && successes > 0 { STEADY_SUCCESSES } else { successes };
-        *self = Self { called_at: now, succeeded_at: now, successes, ..Self::default() };
+        *self = Self {
+            called_at: now,
+            succeeded_at: now,
+            successes,
+            success_took: Some(Duration::ZERO),
+            ..Self::default()
+        };
     }
 
     pub(super) fn is_steady(&self) -> bool {

@@ -214,6 +214,8 @@ impl Registry {
             return;
         }
         let (sustained, answer_rate) = (service.circumstances().sustained, self.cluster.answer_rate(now, service));
+        // A test for a quota that is unlikely to exist may cost only half as many of the answers.
+        let answer_rate = if service.breaker.throttles_one_caller(now) { answer_rate / 2 } else { answer_rate };
         let own = service.backlogs.overload(now, |backlog| backlog.overload(now, sustained, answer_rate));
         if own.is_some_and(|entry| self.is_own_delay(context, slot, entry.cause)) {
             return;

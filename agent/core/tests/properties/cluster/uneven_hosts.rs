@@ -18,7 +18,7 @@ fn first(hosts: usize, backend: Backend) -> impl Fn(usize) -> Backend + Copy {
 #[ignore = "needs an optimized build"]
 fn healthy_hosts_leave_the_cluster_trip_of_two_busy_ones() {
     for fault in [Backend::Dead, Backend::Hanging(500)] {
-        for (every_ms, shared_outage) in [(2_000, 0), (200, 5), (7_000, 5)] {
+        for (every_ms, shared_outage) in [(2_000, 0), (200, 5), (7_000, 5), (7_000, 10)] {
             let mut application = warmed_up(&[50, 50, every_ms, every_ms, every_ms]);
             application.run(shared_outage, fault);
             application.run_by_host(10, first(2, fault));
