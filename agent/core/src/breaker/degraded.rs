@@ -87,7 +87,9 @@ impl Breaker {
     /// Starts measuring the failure rate of a recovery.
     pub(super) fn measure_failures(&mut self, now: MonoTime, are_probes_mixed: bool) {
         let is_slow = self.failures.are_slow();
-        let rate = FailureRate { is_expected: are_probes_mixed, is_slow, latest: now, ..FailureRate::default() };
+        // The good probes may have been those of other hosts, so slow failures need this host's own successes.
+        let is_expected = are_probes_mixed && !is_slow;
+        let rate = FailureRate { is_expected, is_slow, latest: now, ..FailureRate::default() };
         self.failure_rate = self.may_degrade().then(|| Box::new(rate));
     }
 
