@@ -120,8 +120,8 @@ pub struct Endpoint {
 struct Shortage {
     since: Duration,
     last_sent: Duration,
-    /// Whether a call has lacked room since the latest answer in time. If none has, nobody waits.
-    is_felt: bool,
+    /// When it ends, unless a call lacks room before then. An answer in time sets this, and waiting calls then ask again.
+    ends_at: Option<Duration>,
 }
 
 /// What is known of a crowd.
@@ -173,6 +173,10 @@ impl Endpoint {
 }
 
 impl Shortage {
+    fn lasts(self, now: Duration) -> bool {
+        self.ends_at.is_none_or(|at| now < at)
+    }
+
     fn probe_due(self, late: Duration) -> Duration {
         self.last_sent + self.last_sent.saturating_sub(self.since).max(late * 2)
     }
@@ -316,9 +320,9 @@ impl Reserve {
         }
         if is_excused || !is_slow && took <= slow {
             endpoint.is_extended = is_needed;
-            endpoint.shortage = endpoint.shortage.filter(|of| of.is_felt).and_then(|of| {
+            endpoint.shortage = endpoint.shortage.filter(|of| of.lasts(now)).and_then(|of| {
                 let since = self.after_answer(of.since, now, took, usage.endpoint + 1)?;
-                Some(Shortage { since, is_felt: false, ..of })
+                Some(Shortage { since, ends_at: of.ends_at.or(Some(now + SLOW_MIN)), ..of })
             });
             (self.shortage, endpoint.is_rejected) = (None, false);
             (self.prompt_at, endpoint.prompt_at) = ([Some(now), self.sibling_prompt_at(endpoint)], Some(now));
@@ -444,9 +448,9 @@ impl Reserve {
 
     /// Returns the name's shortage, and that of its service if no sibling has room either.
     fn begin_shortage(&mut self, endpoint: &mut Endpoint, now: Duration, usage: Usage) -> [Shortage; 2] {
-        let new = Shortage { since: now, last_sent: now, is_felt: true };
-        let earlier = endpoint.shortage.filter(|of| of.is_felt || self.has_just_answered(endpoint, now));
-        let own = *endpoint.shortage.insert(earlier.map_or(new, |of| Shortage { is_felt: true, ..of }));
+        let new = Shortage { since: now, last_sent: now, ends_at: None };
+        let earlier = endpoint.shortage.filter(|of| of.lasts(now));
+        let own = *endpoint.shortage.insert(earlier.map_or(new, |of| Shortage { ends_at: None, ..of }));
         [own, if endpoint.as_suspect(now, usage).has_room() { own } else { *self.shortage.get_or_insert(new) }]
     }
 

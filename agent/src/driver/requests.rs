@@ -146,7 +146,7 @@ impl Driver {
             }
             Ok(Answer::Rejected(rejected)) => {
                 let mut rejection = answers::rejection(now, self.engine.services(), &rejected);
-                if short_wait::is_futile(self.engine.services(), now, asker.caller(), ask, &rejected) {
+                if short_wait::is_futile(self.engine.services(), now, asker.caller(), service, source, &rejected) {
                     rejection.reason = answers::futile_wait(&rejection.reason);
                 }
                 if rejected.refusal.reason != Reason::PoolWait {

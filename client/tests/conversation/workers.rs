@@ -34,7 +34,7 @@ async fn a_hang_stops_at_the_share_and_is_reported_until_it_ends() {
     let held = burst(&client, "pay", 8).await;
     sleep(MS).await;
     let rejected = client.acquire("pay").await.unwrap_err();
-    assert_eq!((held.len(), began.elapsed(), client.counters().rejected), (6, 751 * MS, 3));
+    assert_eq!((held.len(), began.elapsed(), client.counters().rejected), (6, 3_001 * MS, 3));
     assert_eq!((&*rejected.rejection().unwrap().reason.code, rejected.retry_after()), ("pool_full", None));
     sleep(1_500 * MS).await;
     drop(held);
@@ -69,7 +69,7 @@ async fn nested_guards_hold_one_worker() {
         let (client, _log) = pool(8, "pay").await;
         let work = || async {
             let permit = client.acquire("pay").await;
-            sleep(1_000 * MS).await;
+            sleep(4_000 * MS).await;
             permit.map(Permit::success)
         };
         let results = join_all((0..7).map(|_| client.call(outer, work(), |_| CallReport::success()))).await;

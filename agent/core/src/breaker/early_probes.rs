@@ -80,7 +80,7 @@ impl Breaker {
         reason: &Reason,
         rng: &mut dyn Rng,
     ) -> MonoTime {
-        let is_busy = self.traffic.is_steady() || self.is_in_demand(now);
+        let is_busy = self.traffic.has_lasted() || self.is_in_demand(now);
         let is_quick = reason.follows_failure() && self.failures.is_latest_quick();
         let is_parallel = is_quick && self.early.parallel_at.is_some_and(|at| now.since(at) < PARALLEL_FOR);
         let (is_timed, is_quick) = (is_busy || is_parallel, is_busy && is_quick);
@@ -159,14 +159,14 @@ impl Breaker {
             return false;
         }
         let is_answer = call.cause().is_some_and(|cause| cause.is_answer() && !cause.may_be_overload());
-        if is_probe && is_answer && !sample.is_throttled() && self.traffic.is_steady() && self.failures.was_refused {
+        if is_probe && is_answer && !sample.is_throttled() && self.traffic.has_lasted() && self.failures.was_refused {
             self.early.answered_at.get_or_insert(now);
         }
         let is_back = self.early.answered_at.is_some_and(|at| at >= self.since && now.since(at) < SILENCE);
         let is_partial = self.switches.partial_probes && is_probe && is_back && self.may_work_in_part();
         let is_flushed = self.switches.dead_connections
             && call.may_have_lost_connection()
-            && self.traffic.is_steady()
+            && self.traffic.has_lasted()
             && self.early.flushed < FLUSHED_MAX;
         self.early.flushed += u32::from(is_flushed);
         self.early.are_mixed |= is_partial;

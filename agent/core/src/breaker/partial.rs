@@ -138,7 +138,7 @@ impl Breaker {
 
     fn blames_children(&self, now: MonoTime) -> bool {
         let are_confined = self.children.as_ref().is_some_and(|children| children.confine_failures(now));
-        let is_allowed = self.policy.tolerates_before_trip() && self.traffic.is_steady();
+        let is_allowed = self.policy.tolerates_before_trip() && self.traffic.has_lasted();
         are_confined && is_allowed && self.counts_calls() && !self.failures.are_direct()
     }
 

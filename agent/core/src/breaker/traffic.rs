@@ -80,7 +80,7 @@ impl Traffic {
     pub(super) fn resume(&mut self, now: MonoTime, works_in_part: bool) {
         let Self { succeeded_at, interval_us, periods, period_began, period_successes, successes, .. } = *self;
         let resumed = Self { called_at: now, succeeded_at, period_began: now, interval_us, ..Self::default() };
-        *self = if works_in_part || self.is_steady() {
+        *self = if works_in_part || self.has_lasted() {
             Self { periods: STEADY_PERIODS, ..resumed }
         } else if now.since(succeeded_at) < SILENCE {
             Self { periods, period_began, period_successes, successes, ..resumed }
@@ -102,7 +102,12 @@ impl Traffic {
     }
 
     pub(super) fn is_steady(&self) -> bool {
-        self.periods >= STEADY_PERIODS || self.successes >= STEADY_SUCCESSES
+        self.has_lasted() || self.successes >= STEADY_SUCCESSES
+    }
+
+    /// Whether successes have come for seconds, so that further calls can be expected.
+    pub(super) fn has_lasted(&self) -> bool {
+        self.periods >= STEADY_PERIODS
     }
 
     /// Whether the successes were steady, and have not stopped.

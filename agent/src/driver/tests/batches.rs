@@ -52,6 +52,7 @@ fn a_million_successes_are_taken_in_and_not_one_more() {
     let window = fixture.service(&mut client, S).window;
     assert_eq!((window.total, window.average_us), (u64::from(SUCCESSES_MAX), Some(3_000)));
     // Dropped outcomes are not processed one by one.
+    fixture.pass(20 * SECOND);
     fixture.trip(&mut client, S);
     let dropped = Receipt { dropped: u64::from(SUCCESSES_MAX), ..Receipt::default() };
     assert_eq!(batch(&mut fixture, &mut client, vec![of(SUCCESSES_MAX)]), Response::Reported(dropped));

@@ -45,5 +45,5 @@ fn good_calls_in_a_batch_set_the_latency_baseline() {
     fixture.ask(&mut client, batch(took(WireOutcome::Abandoned, 599), 50));
     assert_eq!(fixture.service(&mut client, S).window.timeouts, 0);
     fixture.ask(&mut client, batch(took(WireOutcome::Abandoned, 600), 10));
-    assert_eq!(fixture.service(&mut client, S).state, State::Open);
+    assert_eq!(fixture.service(&mut client, S).window.timeouts, 10);
 }

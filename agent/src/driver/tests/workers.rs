@@ -100,7 +100,7 @@ fn the_policy_sets_the_limits_of_a_library_and_of_a_shared_pool() {
         let mut fixture = Fixture::with(&format!("defaults: {{circuit_breaker: {{max_concurrent: 9, {policy}}}}}"));
         let mut pool = processes(&mut fixture, USER);
         pool.iter_mut().for_each(|client| drop(decision(&mut fixture, client)));
-        fixture.pass(SECOND);
+        fixture.pass(3 * SECOND);
         let mut late = fixture.connect(Some(USER));
         let limits = fixture.driver.take_pool(fixture.now, late.id, report(3, 7)).unwrap();
         assert_eq!((limits.mode, limits.max_concurrent), (mode, max_concurrent), "{policy}");

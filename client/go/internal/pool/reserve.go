@@ -101,8 +101,12 @@ func (e *Endpoint) reviewCrowds(u Usage) {
 }
 
 type shortage struct {
-	since, lastSent time.Duration
-	isFelt          bool
+	since, lastSent, endsAt time.Duration
+}
+
+// lasts also accepts nil.
+func (s *shortage) lasts(now time.Duration) bool {
+	return s != nil && (s.endsAt == 0 || now < s.endsAt)
 }
 
 func (s *shortage) probeDue(late time.Duration) time.Duration {
@@ -262,9 +266,9 @@ func (r *Reserve) RecordEnd(e *Endpoint, now time.Duration, u Usage, isAnswer bo
 		e.isExtended = isNeeded
 		rest := e.Shortage
 		r.Shortage, e.Shortage, e.isRejected = nil, nil, false
-		if rest != nil && rest.isFelt {
+		if rest.lasts(now) {
 			if since := r.afterAnswer(rest.since, now, took, u.Endpoint+1); since != 0 {
-				e.Shortage = &shortage{since, rest.lastSent, false}
+				e.Shortage = &shortage{since, rest.lastSent, cmp.Or(rest.endsAt, now+slowMin)}
 			}
 		}
 		r.promptAt, e.promptAt = [2]time.Duration{now, r.siblingPromptAt(e)}, now
@@ -389,10 +393,10 @@ func (r *Reserve) share(e *Endpoint, now time.Duration, u Usage) (strict Usage, 
 
 // beginShortage returns the name's shortage, and that of its service if no sibling has room either.
 func (r *Reserve) beginShortage(e *Endpoint, now time.Duration, u Usage) (own, shared *shortage) {
-	if e.Shortage == nil || !e.Shortage.isFelt && now >= e.promptAt+r.Slow() {
+	if !e.Shortage.lasts(now) {
 		e.Shortage = &shortage{since: now, lastSent: now}
 	}
-	e.Shortage.isFelt = true
+	e.Shortage.endsAt = 0
 	if e.asSuspect(now, u).hasRoom() {
 		return e.Shortage, e.Shortage
 	}

@@ -49,7 +49,7 @@ interface Crowd {
 interface Shortage {
   readonly since: number;
   lastSent: number;
-  isFelt: boolean;
+  endsAt: number;
 }
 
 /** What one pool knows about one name. */
@@ -220,8 +220,9 @@ export class Reserve {
     if (isExcused || (!isSlow && took <= slow)) {
       endpoint.isExtended = isNeeded;
       const rest = endpoint.shortage;
-      const since = rest?.isFelt ? this.afterAnswer(rest.since, now, took, usage.endpoint + 1) : undefined;
-      endpoint.shortage = rest && since !== undefined ? { ...rest, since, isFelt: false } : undefined;
+      const since = rest && now < rest.endsAt ? this.afterAnswer(rest.since, now, took, usage.endpoint + 1) : undefined;
+      const endsAt = Math.min(rest?.endsAt ?? Infinity, now + SLOW_MIN_MS);
+      endpoint.shortage = rest && since !== undefined ? { ...rest, since, endsAt } : undefined;
       this.shortage = undefined;
       endpoint.isRejected = false;
       this.promptAt = [now, this.siblingPromptAt(endpoint)];
@@ -332,10 +333,10 @@ export class Reserve {
 
   /** Returns the name's shortage, and that of its service if no sibling has room either. */
   private beginShortage(endpoint: Endpoint, now: number, usage: Usage): readonly [Shortage, Shortage] {
-    const fresh = { since: now, lastSent: now, isFelt: true };
-    if (!endpoint.shortage?.isFelt && now >= endpoint.promptAt + this.slow) endpoint.shortage = undefined;
+    const fresh = { since: now, lastSent: now, endsAt: Infinity };
+    if (endpoint.shortage && now >= endpoint.shortage.endsAt) endpoint.shortage = undefined;
     const own = (endpoint.shortage ??= { ...fresh });
-    own.isFelt = true;
+    own.endsAt = Infinity;
     return [own, hasRoom(endpoint.asSuspect(now, usage)) ? own : (this.shortage ??= fresh)];
   }
 

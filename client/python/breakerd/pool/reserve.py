@@ -87,7 +87,10 @@ class Usage(NamedTuple):
 class _Shortage:
     since: int
     last_sent: int
-    is_felt: bool = True  # Whether a call has lacked room since the latest answer in time.
+    ends_at: int | None = None  # When it ends, unless a call lacks room before then.
+
+    def lasts(self, now: int) -> bool:
+        return self.ends_at is None or now < self.ends_at
 
     def probe_due(self, late: int) -> int:
         return self.last_sent + max(self.last_sent - self.since, late * 2)
@@ -283,8 +286,8 @@ class Reserve:
         if is_in_time:
             endpoint.is_extended = is_needed
             rest = endpoint.shortage
-            since = self.after_answer(rest.since, now, took, usage.endpoint + 1) if rest and rest.is_felt else None
-            endpoint.shortage = _Shortage(since, rest.last_sent, is_felt=False) if rest and since else None
+            since = self.after_answer(rest.since, now, took, usage.endpoint + 1) if rest and rest.lasts(now) else None
+            endpoint.shortage = _Shortage(since, rest.last_sent, rest.ends_at or now + SLOW_MIN) if rest and since else None
             self.shortage, endpoint.is_rejected = None, False
             self.prompt_at, endpoint.prompt_at = (now, self._sibling_prompt_at(endpoint)), now
         elif is_slow and endpoint.prompt_at in self.prompt_at:
@@ -376,10 +379,10 @@ class Reserve:
 
     def _begin_shortage(self, endpoint: Endpoint, now: int, usage: Usage) -> tuple[_Shortage, _Shortage]:
         """Returns the name's shortage, and that of its service if no sibling has room either."""
-        if endpoint.shortage and not (endpoint.shortage.is_felt or _is_within(endpoint.prompt_at, self.slow(), now)):
+        if endpoint.shortage and not endpoint.shortage.lasts(now):
             endpoint.shortage = None
         endpoint.shortage = shared = endpoint.shortage or _Shortage(now, now)
-        shared.is_felt = True
+        shared.ends_at = None
         if not endpoint.as_suspect(now, usage).has_room():
             self.shortage = shared = self.shortage or _Shortage(now, now)
         return endpoint.shortage, shared

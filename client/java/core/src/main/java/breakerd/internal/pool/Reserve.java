@@ -119,7 +119,11 @@ public final class Reserve {
     }
   }
 
-  private record Shortage(long since, long lastSent, boolean isFelt) {
+  private record Shortage(long since, long lastSent, long endsAt) {
+    Shortage(long since, long lastSent) {
+      this(since, lastSent, Long.MAX_VALUE);
+    }
+
     long probeDue(long late) {
       return lastSent + Math.max(lastSent - since, late * 2);
     }
@@ -253,10 +257,10 @@ public final class Reserve {
 
   public void recordSent(Endpoint endpoint, long now) {
     if (shortage != null) {
-      shortage = new Shortage(shortage.since, now, shortage.isFelt);
+      shortage = new Shortage(shortage.since, now, shortage.endsAt);
     }
     if (endpoint.shortage != null) {
-      endpoint.shortage = new Shortage(endpoint.shortage.since, now, endpoint.shortage.isFelt);
+      endpoint.shortage = new Shortage(endpoint.shortage.since, now, endpoint.shortage.endsAt);
     }
   }
 
@@ -399,25 +403,22 @@ public final class Reserve {
   /** Returns the service's shortage if no sibling has room either, and otherwise that of the name. */
   private Shortage beginShortage(Endpoint endpoint, long now, Usage usage) {
     Shortage own = endpoint.shortage;
-    if (own == null || !own.isFelt) {
-      boolean continues = own != null && isWithin(endpoint.promptAt, slow(), now);
-      endpoint.shortage = continues ? new Shortage(own.since, own.lastSent, true) : new Shortage(now, now, true);
-    }
+    endpoint.shortage = own != null && now < own.endsAt ? new Shortage(own.since, own.lastSent) : new Shortage(now, now);
     if (endpoint.asSuspect(now, usage).hasRoom()) {
       return endpoint.shortage;
     }
     if (shortage == null) {
-      shortage = new Shortage(now, now, true);
+      shortage = new Shortage(now, now);
     }
     return shortage;
   }
 
   private void shortenShortage(Endpoint endpoint, long now, long took, int held) {
     Shortage own = endpoint.shortage;
-    long since = own != null && own.isFelt ? afterAnswer(own.since, now, took, held) : NEVER;
+    long since = own != null && now < own.endsAt ? afterAnswer(own.since, now, took, held) : NEVER;
     endShortage(endpoint);
     if (since != NEVER) {
-      endpoint.shortage = new Shortage(since, own.lastSent, false);
+      endpoint.shortage = new Shortage(since, own.lastSent, Math.min(own.endsAt, now + SLOW_MIN));
     }
   }
 
