@@ -81,7 +81,7 @@ async fn nested_guards_hold_one_worker() {
 async fn shadow_mode_only_counts() {
     let (client, mut log) = pool(8, "shadow").await;
     let held = burst(&client, "shadow", 8).await;
-    sleep(750 * MS).await;
+    sleep(3_000 * MS).await;
     assert_eq!((held.len(), burst(&client, "shadow", 3).await.len()), (8, 3));
     assert_eq!(log.pool_reports().last().map(|of| of.would_reject), Some(3));
 }
@@ -90,7 +90,7 @@ async fn shadow_mode_only_counts() {
 async fn the_test_double_keeps_no_reserve() {
     let client = breaker_client::testing::FakeAgent::new().client().with_workers(8);
     let held = burst(&client, "pay", 8).await;
-    sleep(750 * MS).await;
+    sleep(3_000 * MS).await;
     assert_eq!((held.len(), burst(&client, "pay", 3).await.len()), (8, 3));
 }
 

@@ -11,7 +11,14 @@ use crate::services::{Rejected, Services};
 use crate::time::MonoTime;
 
 /// Whether a call with a short wait was refused for a hang that has outlasted any harmless pause.
-pub fn is_futile(services: &Services, now: MonoTime, caller: Caller, name: &str, source: CallSource, rejected: &Rejected) -> bool {
+pub fn is_futile(
+    services: &Services,
+    now: MonoTime,
+    caller: Caller,
+    name: &str,
+    source: CallSource,
+    rejected: &Rejected,
+) -> bool {
     let is_short = source.wait.class == WaitClass::Brief;
     let Some(service) = is_short.then(|| services.view(rejected.service.as_str())).flatten() else { return false };
     match rejected.refusal.reason {

@@ -118,7 +118,7 @@ impl Breaker {
         // The window still holds the failures and would trip. So degraded mode ends only if steady successes withhold
         // that trip instead.
         let is_replaced = self.policy.tolerates_before_trip() && self.traffic.is_steady();
-        let has_ended = rate.is_degraded && !rate.is_slow && is_calm && is_replaced;
+        let has_ended = rate.is_degraded && is_calm && is_replaced;
         let is_healthy = rate.is_known() && !rate.is_degraded && self.state.kind() == StateKind::Closed;
         if is_stale || has_ended || is_healthy {
             (self.failure_rate, self.partial) = (None, None);
@@ -225,7 +225,7 @@ const EXPECTED: Rate = Rate::percent(80);
 const CERTAIN: u64 = 1_000_000_000_000;
 const BY_CHANCE: u64 = CERTAIN / 1_000_000;
 
-/// Quick failures count as over after sixteen successes and this time, which outlasts a quota that is renewed every
+/// Failures count as over after sixteen successes and this time, which outlasts a quota that is renewed every
 /// second.
 const CALM: Duration = Duration::from_millis(1_500);
 

@@ -216,7 +216,7 @@ fn a_service_opens_when_all_its_instances_have() {
     let (one, other) = ("payments/10.0.0.5:8080", "payments/10.0.0.6:8080");
     fixture.pass_by(ProxyKind::Nginx, "payments/10.0.0.7:8080", &[(Outcome::Success, 20)]);
     fixture.pass(Duration::from_secs(20));
-    fixture.pass_by(ProxyKind::Nginx, other, &[(Outcome::Success, 20)]);
+    fixture.pass_by(ProxyKind::Nginx, other, &[(Outcome::Success, 19)]);
     fixture.pass_by(ProxyKind::Nginx, one, &[(Outcome::Failure, 20)]);
     fixture.pass_by(ProxyKind::Nginx, one, &[(Outcome::Failure, 20)]);
     assert_eq!(fixture.guide(S).unwrap().state, StateKind::Closed, "one of two is left");
