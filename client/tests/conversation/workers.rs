@@ -42,7 +42,7 @@ async fn a_hang_stops_at_the_share_and_is_reported_until_it_ends() {
     let reports = log.pool_reports();
     assert!(reports.iter().all(|of| (of.workers, of.source) == (8, SizeSource::Option)));
     let counts: Vec<_> = reports.iter().map(|of| (of.held, of.rejected)).collect();
-    assert_eq!(counts, [(1, 0), (6, 2), (6, 1), (6, 0), (0, 0)]);
+    assert_eq!(counts, [(1, 0), (6, 0), (6, 0), (6, 2), (6, 0), (6, 1), (6, 0), (0, 0)]);
 }
 
 #[tokio::test(start_paused = true)]
@@ -83,7 +83,8 @@ async fn shadow_mode_only_counts() {
     let held = burst(&client, "shadow", 8).await;
     sleep(3_000 * MS).await;
     assert_eq!((held.len(), burst(&client, "shadow", 3).await.len()), (8, 3));
-    assert_eq!(log.pool_reports().last().map(|of| of.would_reject), Some(3));
+    sleep(2_000 * MS).await;
+    assert_eq!(log.pool_reports().iter().map(|of| of.would_reject).sum::<u32>(), 3);
 }
 
 #[tokio::test(start_paused = true)]

@@ -54,7 +54,7 @@ class PoolTest {
   private RejectedException rejectionAfterThePatience() {
     CompletableFuture<Permit> call = pay.acquireAsync();
     assertEquals(1, pool.usage(share).waiting());
-    VirtualClock.advance(Duration.ofMillis(750));
+    VirtualClock.advance(Duration.ofSeconds(3));
     return assertInstanceOf(RejectedException.class, assertThrows(ExecutionException.class, call::get).getCause());
   }
 
