@@ -149,6 +149,7 @@ LATE = ("late=1",)  # Replaces the class names of a call that counts only in tot
 LISTED_SUFFIX = "\x1flisted=1"  # After a name in `FALLBACK`, it asks for the errors that the policy lists.
 POOL_MARKER = b"\xff"  # Replaces the id in a pool's report and in the limits that answer it.
 ATTEMPT, QUEUE_REPORT = b"\xfd\0", b"\xfd\1"  # The marker and the variant of a message on waiting calls.
+JOB_WAIT_US = 3_000_000  # A call with a longer wait is a job.
 HOLD, RELEASE, BORROW = b"\xfd\2", b"\xfd\3", b"\xfd\4"  # Likewise, on the slot of an outer guard.
 CHOICE, WEIGHTS_MARKER = b"\xfd\5", b"\xfd"  # A report on instances, and the agent's weights.
 CONTINUED = b"\xfd\6"  # An acquire with the progress of its request.

@@ -3,7 +3,7 @@
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Protocol
 
-from ..base.wire import ENFORCE, OFF, PICK_AGENT
+from ..base.wire import ENFORCE, JOB_WAIT_US, OFF, PICK_AGENT
 from ..permit import Permit
 from ..pool.connections import ConnectionShare
 from ..pool.pool import Worker, lock
@@ -85,6 +85,3 @@ class Attempt(Admission):
         rejected = self._pool_full(held)
         rejected._would_wait = admission != REJECT
         return rejected
-
-
-JOB_WAIT_US = 3_000_000  # A call with a longer wait is a job.

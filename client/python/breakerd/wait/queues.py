@@ -10,8 +10,7 @@ from typing import Literal
 
 from ..base.alarms import Alarm
 from ..base.names import SERVICES_MAX
-from ..base.wire import QUEUE_REPORT, pack
-from ..call.attempt import JOB_WAIT_US
+from ..base.wire import JOB_WAIT_US, QUEUE_REPORT, pack
 from ..pool.pool import lock
 from ..pool.slots import HeldSlot
 from ..rejected import Rejected

@@ -8,9 +8,10 @@ from typing import cast
 
 from ..base import forks
 from ..base.alarms import Alarm
+from ..base.wire import JOB_WAIT_US
 from ..call import nesting
 from ..call.admission import account_of, new_worker, report_use
-from ..call.attempt import JOB_WAIT_US, Attempt, WaitingClient
+from ..call.attempt import Attempt, WaitingClient
 from ..outcome.marks import Mark, set_mark
 from ..permit import Permit
 from ..pool import servers, sizes

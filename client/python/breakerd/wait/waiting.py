@@ -6,8 +6,9 @@ from collections.abc import AsyncGenerator, Awaitable, Callable
 from typing import Any
 
 from ..base import alarms, loops
+from ..base.wire import JOB_WAIT_US
 from ..call import holding
-from ..call.attempt import JOB_WAIT_US, WaitingClient
+from ..call.attempt import WaitingClient
 from ..outcome.classifier import Classifier, Classify
 from ..permit import Permit, enclosing
 from ..pool.pool import Account

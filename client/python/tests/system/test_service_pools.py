@@ -12,7 +12,7 @@ from ..windows import HOUR, WIDE
 class ServicePools(Stage):
     is_adaptive = True
     windows = WIDE | {
-        "breakerd.pool.reserve": {"LATE_FACTOR": 0, "SLOW_FACTOR": 0},
+        "breakerd.pool.reserve": {"PATIENCE_MIN": 0, "LATE_FACTOR": 0, "SLOW_FACTOR": 0},
         "breakerd.pool.service_pool": {"SILENCE_MAX": HOUR * 10**9},
     }
 

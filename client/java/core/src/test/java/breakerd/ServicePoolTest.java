@@ -45,7 +45,7 @@ class ServicePoolTest {
 
   @Test
   void lockedNameIsRejectedWhileAnotherAnswers() {
-    for (int answers = 0; answers < 20; answers++) {
+    for (int answers = 0; answers < 40; answers++) {
       products.acquireAsync().join().report(Outcome.SUCCESS);
       VirtualClock.advance(Duration.ofMillis(100));
     }
@@ -64,7 +64,7 @@ class ServicePoolTest {
   @Test
   void restartLosesNoCall() {
     List<CompletableFuture<Permit>> reads = Stream.generate(products::acquireAsync).limit(20).toList();
-    VirtualClock.advance(Duration.ofSeconds(1));
+    VirtualClock.advance(Duration.ofSeconds(4));
     assertThrows(TimeoutException.class, () -> orders.get(7).get(1, TimeUnit.SECONDS));
     Stream.concat(reads.stream(), orders.stream()).map(call -> call.thenAccept(permit -> permit.report(Outcome.SUCCESS)))
         .toList().forEach(CompletableFuture::join);

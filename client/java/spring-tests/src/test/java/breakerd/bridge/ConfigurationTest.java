@@ -80,7 +80,7 @@ class ConfigurationTest {
       IntStream.range(0, 9).forEach(call -> pay.acquirePermission());
       // The first call beyond the share waits for the service's patience.
       var waiting = shop.getBean(BreakerClient.class).service("pay").acquireForBlockedThread();
-      VirtualClock.advance(Duration.ofMillis(750));
+      VirtualClock.advance(Duration.ofSeconds(3));
       assertThatThrownBy(waiting::join).hasCauseInstanceOf(RejectedException.class);
       assertThatThrownBy(pay::acquirePermission).isInstanceOf(CallNotPermittedException.class);
       assertThat(pay.tryAcquirePermission()).as("an asynchronous call").isEqualTo(size.startsWith("server"));
