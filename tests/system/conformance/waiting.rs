@@ -98,7 +98,7 @@ pub(crate) fn a_short_wait_holds_no_worker_in_a_hang(language: Language) {
     workers::assert_hang_stops_at_the_share(&mut application);
     application.ask("queue pay 3 3000");
     assert_eq!(results(&mut application, 3), "pool_full pool_full pool_full");
-    assert_eq!(application.times_logged("waiting calls hold"), 0, "{}", application.log());
+    assert!(!application.log().contains("waiting calls hold"), "{}", application.log());
     wait_for("the count", || (application.status(&agent, "pay").rejected == 6).then_some(()));
 }
 
