@@ -197,7 +197,7 @@ defaults:
     # does not help. It defaults to off in a policy that sets
     # failure_threshold, error_rate, success_threshold, half_open.permits,
     # adaptive detection or tune. If you turn it on beside adaptive detection,
-    # quick errors are tolerated without a first trip, except during an
+    # failures are tolerated without a first trip, except during an
     # announced deploy.
     #   degraded_mode: on  # default
 

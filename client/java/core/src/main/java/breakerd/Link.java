@@ -178,7 +178,8 @@ final class Link implements Agent, Connection.Listener {
     PoolShare use = worker.share;
     Decision decision = use.tally.decision;
     if (worker.phase == Worker.Phase.REJECTED) {
-      return CompletableFuture.completedFuture(new Refused(rejectForPool(use), worker.wouldWait ? Source.PATIENCE : Source.RESERVE));
+      Source source = worker.wouldWait ? Source.PATIENCE : Source.RESERVE;
+      return CompletableFuture.completedFuture(new Refused(rejectForPool(use), source));
     } else if (!waiter.service.usesBreaker()) {
       return CompletableFuture.completedFuture(attemptOf(waiter, use, loan, Line.NONE));
     } else if (decision != null && decision.allowsAll() && !use.tally.claimConfirmation(false)) {
