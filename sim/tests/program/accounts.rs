@@ -31,7 +31,8 @@ fn scenario(name: &str, fault: &str) -> String {
 #[test]
 #[ignore = "needs an optimized build"]
 fn the_account_says_which_side_lost_the_service() {
-    let ran = output(&["run", &scenario("cut", "partition: [east, rest]"), "--fabric", "memory"]);
+    let cut = scenario("cut", "partition: [east, rest]");
+    let ran = output(&["run", &cut, "--set", "faults.0.for=8s", "--fabric", "memory"]);
     let account = String::from_utf8(ran.stdout).unwrap().split_whitespace().collect::<Vec<_>>().join(" ");
     for expected in [
         "from the first fault on. The callers that were cut off were protected",
@@ -39,7 +40,7 @@ fn the_account_says_which_side_lost_the_service() {
         "5.00 s Partition: zone east (h0..h1) can reach ledger; zone west (h2..h3) cannot reach ledger; no gossip",
         "(west) opens ledger",
         "All protected: calls to ledger are rejected on zone west (h2..h3)",
-        "9.00 s Partition from 5 s heals",
+        "13.00 s Partition from 5 s heals",
         "side east west reaches ledger no service time to trip no trip",
     ] {
         assert!(account.contains(expected), "{expected}: {account}");
