@@ -63,6 +63,12 @@ async def read_async_events(events, read, pause):
     return length
 
 
+async def in_new_thread(method, *args):
+    """A reset leaves its error in OpenSSL's queue for the thread, which fails another case's call (python/cpython#148594)."""
+    with ThreadPoolExecutor(1) as thread:
+        return await asyncio.get_running_loop().run_in_executor(thread, method, *args)
+
+
 class Caller:
     is_async = False
 
@@ -100,7 +106,7 @@ class Caller:
         return "ok"
 
     def run(self, method, *args):
-        return method(*args) if self.is_async else asyncio.to_thread(method, *args)
+        return method(*args) if self.is_async else in_new_thread(method, *args)
 
     def close(self):
         return self.http.close()
