@@ -14,8 +14,8 @@
 //!    are rejected with the code `pool_full`. So are later calls without room, until one does. Probes pass at doubling
 //!    intervals.
 //! 4. **The patience is spent once in a hang**, because waiting calls hold workers too. An answer in time shortens
-//!    the wait only [by its part](Reserve::after_answer). For 10 s after a rejection, calls wait only as long as such an answer
-//!    can take.
+//!    the wait only [by its part](Reserve::after_answer). After a rejection, calls wait only as long as such an answer can take.
+//!    That lasts for 10 s, which begin again when a call ends that was in flight at the rejection.
 //! 5. **More requests than workers are a *crowd*.** It shows that the size is not that of a thread pool, so no worker
 //!    needs a reserve. A name is then held back only while it does not answer and a sibling does.
 //! 6. **Scopes whose parallel calls outnumber the workers pass** while their name answers slowly, but within 1.5 s or eight
@@ -81,8 +81,9 @@ pub struct Reserve {
     /// When the first call came, and whether the share filled at once, as it does when a batch job starts.
     first_call_at: Option<Duration>,
     has_filled_at_once: bool,
-    /// Until when the patience is spent.
+    /// Until when the patience is spent, and when a wait last ended without room.
     hang_until: Duration,
+    rejected_at: Duration,
     /// Whether the latest call was slow and got no answer.
     has_hung: bool,
     /// Until when a slow fan-out in scopes may exceed the share.
@@ -275,7 +276,7 @@ impl Reserve {
 
     /// Records that such a wait has ended without room.
     pub fn reject(&mut self, now: Duration) -> Admission {
-        self.hang_until = now + HANG_LINGERS;
+        (self.rejected_at, self.hang_until) = (now, now + HANG_LINGERS);
         Admission::Reject
     }
 
@@ -301,6 +302,10 @@ impl Reserve {
         let slow = self.slow();
         endpoint.recent = (endpoint.recent * 7 + took.min(slow * 4)) / 8;
         self.has_hung = !is_answer && took > slow;
+        // In a partial hang, the room that stuck calls leave can take longer to fill again.
+        if now < self.hang_until.min(self.rejected_at + took) {
+            self.hang_until = now + HANG_LINGERS;
+        }
         // A service that usually fills the pool is in a rush, and may answer more slowly than at its start.
         let is_excused = is_answer && (self.is_task_queue || self.usual_shortage > USUALLY && took <= self.patience());
         let is_slow = !is_excused && (self.has_hung || endpoint.recent > slow);

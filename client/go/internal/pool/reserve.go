@@ -51,7 +51,7 @@ type Reserve struct {
 	hasAgentReplied        bool
 	firstCallAt            time.Duration
 	hasFilledAtOnce        bool
-	hangUntil              time.Duration
+	hangUntil, rejectedAt  time.Duration
 	hasHung                bool
 	queue                  queueGrowth
 	promptAt               [2]time.Duration
@@ -214,7 +214,7 @@ func (r *Reserve) afterAnswer(since, now, took time.Duration, held int64) time.D
 
 // reject records that such a wait has ended without room.
 func (r *Reserve) reject(now time.Duration) Admission {
-	r.hangUntil = now + hangLingers
+	r.rejectedAt, r.hangUntil = now, now+hangLingers
 	return RejectCall
 }
 
@@ -242,6 +242,10 @@ func (r *Reserve) RecordEnd(e *Endpoint, now time.Duration, u Usage, isAnswer bo
 	slow := r.Slow()
 	e.recent = (e.recent*7 + min(took, slow*4)) / 8
 	r.hasHung = !isAnswer && took > slow
+	// In a partial hang, the room that stuck calls leave can take longer to fill again.
+	if now < min(r.hangUntil, r.rejectedAt+took) {
+		r.hangUntil = now + hangLingers
+	}
 	// A service that usually fills the pool is in a rush, and may answer more slowly than at its start.
 	isExcused := isAnswer && r.usualShortage > usually && took <= r.patience()
 	isSlow := !isExcused && (r.hasHung || e.recent > slow)

@@ -100,6 +100,7 @@ export class Reserve {
   private firstCallAt: number | undefined;
   private hasFilledAtOnce = false;
   private hangUntil = 0;
+  private rejectedAt = 0;
   private hasHung = false;
   /** Until when a slow fan-out in scopes may exceed the share. */
   private fanOutUntil = 0;
@@ -181,6 +182,7 @@ export class Reserve {
 
   /** Records that such a wait has ended without room. */
   reject(now: number): Admission {
+    this.rejectedAt = now;
     this.hangUntil = now + HANG_LINGERS_MS;
     return "reject";
   }
@@ -202,6 +204,8 @@ export class Reserve {
     const { slow } = this;
     endpoint.recent = (endpoint.recent * 7 + Math.min(took, slow * 4)) / 8;
     this.hasHung = !isAnswer && took > slow;
+    // In a partial hang, the room that stuck calls leave can take longer to fill again.
+    if (now < Math.min(this.hangUntil, this.rejectedAt + took)) this.hangUntil = now + HANG_LINGERS_MS;
     // A service that usually fills the pool is in a rush, and may answer more slowly than at its start.
     const isExcused = isAnswer && this.usualShortage > USUALLY && took <= this.patience;
     const isSlow = !isExcused && (this.hasHung || endpoint.recent > slow);

@@ -167,7 +167,8 @@ class Reserve:
     agent_due: int | None = None  # Until when calls wait for the agent's first reply; 0 once it has come.
     first_call_at: int | None = None  # With the next, whether the share filled at once, as when a batch job starts.
     has_filled_at_once: bool = False
-    hang_until: int = 0  # Until when the patience is spent.
+    hang_until: int = 0  # Until when the patience is spent, and when a wait last ended without room.
+    rejected_at: int = 0
     has_hung: bool = False  # Whether the latest call was slow and got no answer.
     fan_out_until: int = 0  # Until when a slow fan-out in scopes may exceed the share.
     queue: _Queue | None = None
@@ -244,7 +245,7 @@ class Reserve:
 
     def reject(self, now: int) -> int:
         """Records that such a wait has ended without room."""
-        self.hang_until = now + HANG_LINGERS
+        self.rejected_at, self.hang_until = now, now + HANG_LINGERS
         return REJECT
 
     def record_sent(self, endpoint: Endpoint, now: int) -> None:
@@ -267,6 +268,9 @@ class Reserve:
         slow = self.slow()
         endpoint.recent = (endpoint.recent * 7 + min(took, slow * 4)) // 8
         self.has_hung = not is_answer and took > slow
+        # In a partial hang, the room that stuck calls leave can take longer to fill again.
+        if now < min(self.hang_until, self.rejected_at + took):
+            self.hang_until = now + HANG_LINGERS
         # A service that usually fills the pool is in a rush, and may answer more slowly than at its start.
         is_excused = is_answer and (self.is_task_queue or (self.usual_shortage > USUALLY and took <= self.patience()))
         is_slow = not is_excused and (self.has_hung or endpoint.recent > slow)

@@ -89,6 +89,16 @@ fn a_hang_stalls_other_requests_once_even_if_some_calls_answer() {
 }
 
 #[test]
+fn the_stall_does_not_return_when_stuck_calls_end_and_others_follow() {
+    // Calls get stuck for 4 s of every 20, so that the share has room for over ten seconds in between.
+    for (delay, timeout) in [(15_000, 15_000), (15_000, 60_000)] {
+        let traffic = Traffic { gap: 50, latency: 30, timeout };
+        let is_stuck = |now: u32, call| now >= TROUBLE_AT && (now - TROUBLE_AT) % 20_000 < 4_000 && call % 5 == 0;
+        assert_stalls_once(&serve(traffic, |now, call| if is_stuck(now, call) { delay } else { 0 }), traffic);
+    }
+}
+
+#[test]
 fn calls_that_stay_stuck_after_a_hang_do_not_stall_other_requests() {
     let traffic = Traffic { gap: 10, latency: 30, timeout: 30_000 };
     let served = serve(traffic, |now, _| if (TROUBLE_AT..TROUBLE_AT + 5_000).contains(&now) { 30_000 } else { 0 });

@@ -39,6 +39,7 @@ public final class Reserve {
   private volatile long firstCallAt = NEVER;
   private boolean hasFilledAtOnce;
   private long hangUntil;
+  private long rejectedAt;
   private boolean hasHung;
   // Until when a slow fan-out in scopes may exceed the share.
   private long fanOutUntil;
@@ -241,6 +242,7 @@ public final class Reserve {
 
   /** Records that such a wait has ended without room. */
   Admission reject(long now) {
+    rejectedAt = now;
     hangUntil = now + HANG_LINGERS;
     return Admission.REJECT;
   }
@@ -280,6 +282,10 @@ public final class Reserve {
     long slow = slow();
     endpoint.recent = (endpoint.recent * 7 + Math.min(took, slow * 4)) / 8;
     hasHung = !isAnswer && took > slow;
+    // In a partial hang, the room that stuck calls leave can take longer to fill again.
+    if (now < Math.min(hangUntil, rejectedAt + took)) {
+      hangUntil = now + HANG_LINGERS;
+    }
     // A service that usually fills the pool is in a rush, and may answer more slowly than at its start.
     boolean isExcused = isAnswer && usualShortage > USUALLY && took <= patience();
     boolean isSlow = !isExcused && (hasHung || endpoint.recent > slow);
