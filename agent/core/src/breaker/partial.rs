@@ -104,7 +104,9 @@ impl Breaker {
         self.traffic.record_call(now, took);
         if sample.is_failure() {
             let is_slow = self.is_slow(sample);
-            let is_queued = is_slow && self.traffic.success_took.is_none_or(|success| success * QUEUED_PART > took);
+            // Calls that ended while the agent was away come without their durations.
+            let is_alike = |success: Duration| sample.duration().is_some_and(|took| success * QUEUED_PART > took);
+            let is_queued = is_slow && self.traffic.success_took.is_none_or(is_alike);
             let is_severe = is_queued || sample.is_unconnected() && !self.has_outlasted_trip(now);
             self.traffic.record_failure(now, took, is_severe);
             self.failures.record(sample, is_slow);

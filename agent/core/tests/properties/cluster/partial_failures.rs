@@ -86,19 +86,35 @@ fn a_handful_of_successes_does_not_defer_a_trip() {
     }
 }
 
+fn restarted(fixture: &Fixture) -> Fixture {
+    let services = fixture.registry.services();
+    let saved = services.snapshot(fixture.now, &services.view(S).unwrap().name).unwrap();
+    let mut fixture = Fixture::new(Policy::default());
+    fixture.context(|registry, context| registry.restore(context, saved, Duration::ZERO));
+    fixture
+}
+
 #[test]
 fn a_job_that_meets_bad_records_keeps_its_good_ones_even_after_a_restart() {
     for restarts in [false, true] {
         let mut fixture = Fixture::new(Policy::default());
         fixture.calls(S, Outcome::Success, 100);
         if restarts {
-            let services = fixture.registry.services();
-            let saved = services.snapshot(fixture.now, &services.view(S).unwrap().name).unwrap();
-            fixture = Fixture::new(Policy::default());
-            fixture.context(|registry, context| registry.restore(context, saved, Duration::ZERO));
+            fixture = restarted(&fixture);
         }
         let outcomes = [Outcome::Failure; 12].into_iter().chain([Outcome::Success; 100]);
         assert!(outcomes.into_iter().all(|outcome| fixture.wait_ms(5).call(S, outcome)), "{restarts}");
+    }
+}
+
+#[test]
+fn timeouts_without_durations_after_a_restart_are_no_sign_of_an_overload() {
+    let mut fixture = Fixture::new(Policy::default());
+    fixture.calls(S, Outcome::Success, 25);
+    let mut fixture = restarted(&fixture);
+    for _ in 0..10 {
+        assert!(fixture.wait_ms(100).call_of(S, &success()));
+        assert!((0..4).all(|_| fixture.wait_ms(100).call_of(S, &Call::of(Outcome::Timeout))));
     }
 }
 
