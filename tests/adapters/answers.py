@@ -9,7 +9,7 @@
 | `rate` | the pieces a second |
 | `type` | its media type |
 | `think`, `linger` | the seconds of silence before the first piece, and after the last |
-| `hold` | the response waits until the case releases this name |
+| `hold` | the response waits until the case releases this name, or forever with `never` |
 | `hold_data` | so does the first piece of a flowing body |
 | `flow_until` | the body keeps flowing until the case releases this name |
 | `redirect` | the status of a redirect to the same query without this parameter, at the origin `to` if that is given |
@@ -77,7 +77,7 @@ class Flows:
             return
         await asyncio.sleep(float(query.get("think", 0)))
         if "hold_data" in query:
-            await self._holds.arrive(query["hold_data"]).wait()
+            await exchange.hold(self._holds.arrive(query["hold_data"]))
         if "flow_until" in query:
             release = self._holds.arrive(query["flow_until"])
             while not release.is_set():

@@ -211,8 +211,10 @@ class Connection:
         headers = [("connection", "close")] if self.served == self._layout.requests_per_connection else []
         service.uploads[key] = await exchange.receive()
         await pod.is_responsive.wait()
-        if "hold" in query:
-            await service.holds.arrive(query["hold"]).wait()
+        if query.get("hold") == "never":
+            await asyncio.Event().wait()  # In silence, so that the client times out.
+        elif "hold" in query:
+            await exchange.hold(service.holds.arrive(query["hold"]))
         if is_reset or pod.fault is Fault.REFUSES or first == "reset":
             self._reset()
         elif first:

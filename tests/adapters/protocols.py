@@ -12,6 +12,7 @@ import h2.exceptions
 import h11
 
 READ_BYTES = 1 << 18
+PING_EVERY = 0.5  # Seconds.
 Headers = list[tuple[str, str]]
 
 
@@ -22,6 +23,9 @@ class Exchange(Protocol):
 
     async def receive(self) -> int:
         """Reads the body, and returns its length."""
+
+    async def hold(self, release: asyncio.Event) -> None:
+        """Waits for the release, while the client's other calls go on."""
 
     async def begin(self, status: int, headers: Headers) -> None: ...
     async def write(self, piece: bytes) -> None: ...
@@ -53,6 +57,9 @@ class Http1:
         while isinstance(event := await self._next_event(), h11.Data):
             length += len(event.data)
         return length
+
+    async def hold(self, release: asyncio.Event) -> None:
+        await release.wait()
 
     async def begin(self, status: int, headers: Headers) -> None:
         await self._send(h11.Response(status_code=status, headers=headers))
@@ -124,6 +131,15 @@ class Stream:
     async def receive(self) -> int:
         await self.has_arrived.wait()
         return self.length
+
+    async def hold(self, release: asyncio.Event) -> None:
+        """In httpcore, a held call's read can block a call whose answer has arrived, until any further frame comes."""
+        while not release.is_set():
+            try:
+                await asyncio.wait_for(release.wait(), PING_EVERY)
+            except TimeoutError:
+                self._state.ping(bytes(8))
+                self._connection.flush()
 
     async def begin(self, status: int, headers: Headers) -> None:
         self._state.send_headers(self._number, [(":status", str(status)), *headers])

@@ -16,14 +16,9 @@ QUIET = 2  # Seconds, or more. Calls that hold the workers for so long get furth
 PROBES = 3
 # After a stream has waited so many seconds for its first data, a library needs so many quicker ones in a row.
 PROMPT, PROMPT_STREAMS = 5, 20
-# One success ends an outage, so a probe that is reported too early shows at once.
-TRIPPING = {
-    "failure_threshold": 3,
-    "recovery_timeout": "1s",
-    "backoff": {"multiplier": 1},
-    "success_threshold": 1,
-    "ramp": "off",
-}
+# One success ends an outage, so a probe that is reported too early shows at once. Rejections earn the probes, because
+# a short `recovery_timeout` would also end the run of failures whenever the machine delays a call.
+TRIPPING = {"failure_threshold": 3, "success_threshold": 1, "ramp": "off"}
 
 
 async def slow_first_data(trial: Trial) -> None:
