@@ -108,6 +108,8 @@ impl Web {
         self.server = Some(std::thread::spawn(move || {
             for stream in listener.incoming() {
                 if state.stops.load(Ordering::SeqCst) {
+                    // A process that another test is starting has a copy of the socket, which would keep the port open.
+                    rustix::net::shutdown(&listener, rustix::net::Shutdown::Both).expect("it is listening");
                     return;
                 }
                 // A client may disconnect at any time.
