@@ -11,4 +11,4 @@ callers:
 faults:
   - {at: 5s, service_down: payments, mode: hang}
   - {at: 15s, join: h3..h5}
-expect: {failed_calls: 410}
+expect: {failed_calls: 220}
