@@ -26,6 +26,7 @@ SWEEPS = {
     "lone-host": 2,
     "instance-errors": 2,
     "failing-bursts": 4,
+    "global-outage": 5,
 }
 
 # The first seed of these runs twice, and must give the same result.

@@ -15,6 +15,7 @@ use super::state::StateKind;
 use super::traffic::{SILENCE, SILENCE_MAX, Traffic};
 use crate::calls::counts::Sample;
 use crate::reason::{Deferral, Reason};
+use crate::recovery::ramp::Ramp;
 use crate::time::MonoTime;
 
 /// A period in which failures would have tripped this breaker or the cluster.
@@ -104,10 +105,8 @@ impl Breaker {
         self.traffic.record_call(now, took);
         if sample.is_failure() {
             let is_slow = self.is_slow(sample);
-            // Calls that ended while the agent was away come without their durations.
-            let is_alike = |success: Duration| sample.duration().is_some_and(|took| success * QUEUED_PART > took);
-            let is_queued = is_slow && self.traffic.success_took.is_none_or(is_alike);
-            let is_severe = is_queued || sample.is_unconnected() && !self.has_outlasted_trip(now);
+            let is_severe =
+                is_slow && self.was_queued(now, sample) || sample.is_unconnected() && !self.has_outlasted_trip(now);
             self.traffic.record_failure(now, took, is_severe);
             self.failures.record(sample, is_slow);
         } else {
@@ -118,6 +117,16 @@ impl Breaker {
             self.children.get_or_insert_default().record(now, sample.lineage[0], sample.is_failure());
         }
         self.measure(now, sample);
+    }
+
+    /// Whether a slow failure has probably waited in a queue that delays all calls.
+    fn was_queued(&self, now: MonoTime, failure: Sample) -> bool {
+        let Some(success_took) = self.traffic.success_took else { return true };
+        // Calls that ended while the agent was away come without their durations.
+        let Some(took) = failure.duration() else { return false };
+        // A ramp adds load, so a success from before this call began says nothing about its queue.
+        let is_outdated = self.ramp().is_some_and(Ramp::follows_trip) && now.since(self.traffic.succeeded_at) > took;
+        is_outdated || success_took * QUEUED_PART > took
     }
 
     pub(crate) fn forget_steady_traffic(&mut self) {

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use breaker_core::breaker::state::StateKind;
 use breaker_core::outcome::{Call, Outcome};
 use breaker_core::policy::{Policy, Rate};
 
@@ -60,6 +61,31 @@ fn a_route_that_a_restart_breaks_does_not_keep_the_service_shut() {
 }
 
 crate::needs_rule!(partial_probes, a_route_that_a_restart_breaks_does_not_keep_the_service_shut);
+
+#[test]
+fn a_timeout_in_a_recovery_is_tolerated_only_if_a_call_succeeded_while_it_waited() {
+    for (since_success_ms, is_tolerated) in [(400, true), (600, false)] {
+        let mut load = Load::steady(1, &[(S, 40.0)], 1);
+        load.run(20, |_| failure("connection_refused"));
+        load.run(2, |_| success());
+        let host = &mut load.world.hosts[0];
+        assert!((0..20).any(|_| host.call_of(S, &success())));
+        host.wait_ms(since_success_ms);
+        assert!((0..20).any(|_| host.call_of(S, &failure("timeout"))));
+        let breaker = &host.registry.services().view(S).unwrap().breaker;
+        assert_eq!((host.state(S), breaker.tolerates_failures(host.now)), (StateKind::Ramping, is_tolerated));
+    }
+}
+
+#[test]
+fn a_slow_route_keeps_the_other_routes_traffic_after_an_outage() {
+    for (hosts, seed) in [1, 3].into_iter().flat_map(|hosts| (1..=3).map(move |seed| (hosts, seed))) {
+        let mut load = Load::steady(hosts, &[(S, 4.0), (S, 6.0)], seed);
+        load.run(3, |_| failure("connection_refused"));
+        let good = load.run(40, |call| if call.route == 0 { success() } else { lasting(1_000, failure("timeout")) })[0];
+        assert!((1..20_000).contains(&good.last_rejection_ms), "{hosts} hosts, seed {seed}: {good:?}");
+    }
+}
 
 #[test]
 fn a_dead_service_trips_within_the_stated_time() {
