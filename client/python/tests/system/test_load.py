@@ -117,10 +117,21 @@ class Load(Bursts, Stage):
         service = self.located(client, "payments")
         service.acquire().failure("connect")
         wait_for("half-open", lambda: agent.service("payments")["state"] == "half_open")
-        with mock.patch.object(client, "ask", wraps=client.ask) as asked:
-            probes = burst(service) + burst(service)
-        self.assertEqual((len(probes), asked.call_count), (1, 1))
-        probes[0].success()
+        ask, overlapping = client.ask, []
+
+        def ask_after_a_burst(*arguments):
+            asked.side_effect = ask
+            # An agent that learns of rejections before the request for a probe makes all calls ask.
+            self.freeze(agent)
+            overlapping.extend(burst(service))
+            agent.resume()
+            return ask(*arguments)
+
+        with mock.patch.object(client, "ask", side_effect=ask_after_a_burst) as asked:
+            probe = service.acquire()
+            wait_for("the page to show the probe", lambda: not service._word() & page.SHARE)
+            self.assertEqual((overlapping, burst(service), asked.call_count), ([], [], 1))
+        probe.success()
         self.assertIsNotNone(attempt(service), "the next call sees the effect of the probe")
 
     def test_calls_inside_a_long_probe_do_not_pass_an_override(self):
