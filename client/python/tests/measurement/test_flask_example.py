@@ -9,7 +9,8 @@ from ..flask_stage import BODIES, HOME, ORDER, RATE, RATES, WORKERS, Answer, Fla
 from ..stage import wait_for
 
 FAST = 0.5  # Seconds.
-STALL = 3.0  # Longer than the wait for a worker with which a guarded hang begins.
+STALL = 3  # Seconds. A guarded hang begins with this wait for a worker.
+STALLED = STALL * RATE  # The requests that arrive meanwhile.
 
 
 class WithStandIns(FlaskStage):
@@ -23,8 +24,8 @@ class WithStandIns(FlaskStage):
             def visit_others() -> bool:
                 time.sleep(1 / RATE)
                 visits.extend((other, self.get(other)) for other in others)
-                # These would have taken all workers six times over.
-                return len(rejections()) >= 6 * WORKERS and len(visits) >= 20
+                # Those after the stall would have taken all workers three times over.
+                return len(rejections()) >= STALLED + 3 * WORKERS and len(visits) >= 20
 
             visits: list[tuple[str, Answer]] = []
             with hang():
@@ -32,9 +33,8 @@ class WithStandIns(FlaskStage):
             self.assertEqual({(other, answer.body) for other, answer in visits}, {(other, BODIES[other]) for other in others})
             self.assertLess(max(answer.seconds for _, answer in visits), 2 * STALL)
             self.assertLess(statistics.median(answer.seconds for _, answer in visits), FAST)
-            # About half of the first 48 rejections wait out the stall with which the hang begins.
             self.assertLess(max(answer.seconds for answer in rejections()), 2 * STALL)
-            self.assertLess(statistics.median(answer.seconds for answer in rejections()[3 * WORKERS :]), FAST)
+            self.assertLess(statistics.median(answer.seconds for answer in rejections()[STALLED:]), FAST)
             for answer in rejections():
                 self.assertRegex(answer.retry_after or "", r"^[1-9]\d*$")
             self.check_recovery(answers)
