@@ -11,5 +11,4 @@ callers:
 faults:
   - {at: 5s, service_down: payments, mode: hang}
   - {at: 15s, join: h3..h5}
-# The first three hosts tolerate the timeouts for 5 s. Without adoption, each new host adds about forty failures.
-expect: {failed_calls: 410}
+expect: {failed_calls: 220}

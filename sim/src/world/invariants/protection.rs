@@ -8,9 +8,6 @@
 //! pool has a minimum of its own. The calls of a fan-out fail together on one host, so they count as one. Callers that
 //! leave early are no evidence at first, so each host may lose a run of their calls too.
 //!
-//! Timeouts may concern one route, so a hang is tolerated until the successes have stopped. Fewer than sixteen hosts
-//! need more than a quarter second to show that.
-//!
 //! A library avoids a dead instance instead of rejecting it, so T7 replaces this check where a twin judges the choice.
 
 use std::collections::BTreeSet;
@@ -18,7 +15,7 @@ use std::time::Duration;
 
 use breaker_agent::core::calls::abandonments::{LONG_WAIT, MANY};
 
-use crate::plan::{Down, FaultKind};
+use crate::plan::FaultKind;
 use crate::world::facts::{Facts, NetworkFacts, WorldEvent};
 use crate::world::roster::PathId;
 use crate::world::truth::Window;
@@ -35,7 +32,6 @@ pub(super) struct Protected {
 struct TotalOutage {
     fault: usize,
     service: PathId,
-    mode: Down,
     from: Duration,
     in_flight: usize,
     end: OutageProgress,
@@ -58,7 +54,7 @@ impl Invariant for Protected {
     }
 
     fn description(&self) -> &'static str {
-        "when down for all callers, 99 % of hosts reject it within max(3 x minimum, detection time x demand) failed calls"
+        "when down for all callers, 99 % of hosts reject it within max(3 x minimum, 0.25 s x demand) failed calls"
     }
 
     fn applies_at_end(&self, _: &NetworkFacts) -> bool {
@@ -94,12 +90,11 @@ impl Protected {
             outage.end = if ended.is_some() { OutageProgress::Over { at, in_flight } } else { OutageProgress::Clouded };
         }
         for (fault, (span, begun, _)) in facts.truth.faults().enumerate() {
-            let FaultKind::ServiceDown { ref service, mode } = span.what else { continue };
+            let FaultKind::ServiceDown { service, .. } = &span.what else { continue };
             let Some(service) = facts.roster.find(service).filter(|_| begun == Some(at)) else { continue };
             if is_clear(facts, at, service) && !self.outages.iter().any(|outage| outage.fault == fault) {
                 let in_flight = facts.ledger.in_flight(service);
-                let end = OutageProgress::Awaited;
-                self.outages.push(TotalOutage { fault, service, mode, from: at, in_flight, end });
+                self.outages.push(TotalOutage { fault, service, from: at, in_flight, end: OutageProgress::Awaited });
             }
         }
     }
@@ -132,8 +127,7 @@ impl TotalOutage {
         let runs =
             facts.roster.callers(self.service).values().map(|rate| (rate * LONG_WAIT.as_secs_f64()).max(MANY.into()));
         let uncounted = if impatience.any(|impatient| impatient.after < LONG_WAIT) { runs.sum() } else { 0.0 };
-        let detection = detection(self.mode, facts.roster.callers(self.service).len());
-        let most = (3.0 * minimum * pools.len() as f64).max(detection * rate) * f64::from(fan_out)
+        let most = (3.0 * minimum * pools.len() as f64).max(DETECTION * rate) * f64::from(fan_out)
             + uncounted
             + (self.in_flight + in_flight) as f64;
         (failed as f64 > most).then(|| {
@@ -170,14 +164,8 @@ fn is_clear(facts: &Facts, at: Duration, service: PathId) -> bool {
         && callers.keys().all(|host| !facts.agents.rejects(*host, service))
 }
 
-/// Returns the seconds of demand that may be lost until the outage is noticed.
-fn detection(mode: Down, hosts: usize) -> f64 {
-    match (mode, hosts) {
-        (Down::Hang, ..4) => 5.0,
-        (Down::Hang, 4..16) => 1.0,
-        _ => 0.25,
-    }
-}
+/// Seconds of demand that may be lost until it is noticed.
+const DETECTION: f64 = 0.25;
 
 /// What the longest span remembers of an earlier fault.
 const REMEMBERED: Duration = Duration::from_secs(70);

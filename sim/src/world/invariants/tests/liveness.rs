@@ -37,22 +37,6 @@ fn l1_outage_without_rejections_breaks_the_bound_on_failed_calls() {
 }
 
 #[test]
-fn l1_a_hang_may_cost_the_calls_that_show_the_end_of_its_successes() {
-    for (hosts, most) in [(3, 150), (10, 100), (40, 100)] {
-        for failed in [most, most + 1] {
-            let hang = FaultKind::ServiceDown { service: "a".to_owned(), mode: Down::Hang };
-            let fixture = fixture(hosts, vec![fault(10, 20, hang)]);
-            fixture.until(10_000).fault(0, FaultEdge::Begins);
-            for call in 0..failed {
-                fixture.call(call % hosts, "a", AttemptOutcome::Failed);
-            }
-            fixture.until(20_000).fault(0, FaultEdge::Ends);
-            assert_eq!(breaks(&fixture, "L1"), failed > most, "{hosts} hosts, {failed} calls");
-        }
-    }
-}
-
-#[test]
 fn l1_calls_that_fail_after_a_short_outage_were_on_their_way() {
     let fixture = dying(60);
     let hanging: Vec<_> = (0..40).map(|call| fixture.hangs(call % 10, "a")).collect();
